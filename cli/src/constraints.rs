@@ -100,8 +100,8 @@ impl Names {
         matching_names(name, name.as_str(), &self.namespaces, fits)
     }
 
-    /// Replaces the patterns in constraints by the names that fit. A pattern that nothing fits
-    /// stays.
+    /// Replaces each pattern in the constraints with the names that match it. A pattern without a
+    /// match is left unchanged.
     pub(crate) fn expand(&self, constraints: Constraints) -> Constraints {
         let brokers = |names: BTreeSet<BrokerId>| {
             let found = names.iter().flat_map(|name| self.brokers_like(name));

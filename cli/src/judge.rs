@@ -16,11 +16,12 @@ pub(crate) struct Outcome {
     pub(crate) deviation: f64,
     /// The traffic that moved; 1 is all traffic.
     pub(crate) moved: f64,
-    /// The measures of a summary.
+    /// The value of each measure in `SUMMARY`, in the same order.
     pub(crate) summary: [Option<f64>; SUMMARY.len()],
 }
 
-/// How much less the same runs cost with one choice than with another.
+/// The reduction in cost that one strategy or set of settings achieves over another, on the same
+/// runs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Gain {
     pub(crate) runs: usize,

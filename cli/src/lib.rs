@@ -119,7 +119,8 @@ fn report(error: &Error, err: &mut dyn Write) -> Status {
     }
 }
 
-/// Points from a mistake such as `deedbook compact` to the command that has this subcommand.
+/// Adds a tip to the error if a nested subcommand was used without its parent, as in `deedbook
+/// compact` for `deedbook log compact`.
 fn with_subcommand_tip(mut error: clap::Error) -> clap::Error {
     let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(name))) =
         (error.kind(), error.get(ContextKind::InvalidSubcommand))

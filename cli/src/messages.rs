@@ -106,7 +106,8 @@ impl Printout {
 }
 
 impl Dumped {
-    /// Reads a line of the head, such as `Publish time: 1700000000000`. Keys may come with it.
+    /// Reads a header line of a message, such as `Publish time: 1700000000000`. If the header's
+    /// name ends with `key`, its value becomes the message's key.
     fn read_head(&mut self, text: &str) {
         let pair = text.split_once(':');
         if let Some((name, value)) = pair

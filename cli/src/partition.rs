@@ -13,7 +13,8 @@ const SUFFIX: &str = "~fixed";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionNumber {
     pub(crate) namespace: Namespace,
-    /// No namespace has over 65,536 partitions, so a number that does not fit here is a key.
+    /// The number of the partition. No namespace has over 65,536 partitions, so a larger number in
+    /// a name is read as a key instead.
     number: u16,
 }
 

@@ -21,8 +21,8 @@ impl fmt::Display for SyntaxError {
 /// The largest TOML file, in bytes.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The maximum number of characters that may start a table or an array. Each of these takes about 1
-/// KiB.
+/// The maximum number of `.`, `{` and `[` characters in a TOML file. Each can start a table or an
+/// array, which takes about 1 KiB of memory.
 const OPENINGS_MAX: usize = 300_000;
 
 /// Parses TOML, after checking it against the size limits.

@@ -97,8 +97,9 @@ impl Variant {
     }
 }
 
-/// Executes all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
-/// began, in order. `prepare` sees each run before its first round.
+/// Executes the runs in parallel, until all are done or Ctrl-C is pressed. Calls `prepare` on each
+/// run before its first round, and `keep` when it ends or is interrupted. Returns the results of
+/// `keep`, sorted by run.
 pub(crate) fn run_all<T: Send>(
     setup: &Setup,
     variants: &[Variant],

@@ -80,9 +80,10 @@ impl FastCpuClock {
         time
     }
 
-    /// Makes the next reading a real one if the work that just ended, which took `nanos`
-    /// nanoseconds, was long enough to justify the system call. Otherwise each short sleep between
-    /// two such pieces of work would be deducted from the second.
+    /// Makes the next reading query the system's clock instead of extrapolating, if the work that
+    /// just ended, which took `nanos` nanoseconds, was long enough to justify the system call.
+    /// Otherwise each short sleep between two such pieces of work would be deducted from the
+    /// second.
     pub(crate) fn after_work(&self, nanos: u64) {
         if nanos >= EXTRAPOLATION_NANOS_MAX / 2 {
             self.reading.set(None);

@@ -230,7 +230,8 @@ impl Protocol {
         self.run(now, [Event::HookProgress(id)]);
     }
 
-    /// Takes the preparations of the last step. Run them in order, before its hooks.
+    /// Returns and clears the `Preparation` callbacks that the last step has requested. Run them in
+    /// order, before the hooks of that step.
     pub fn take_preparations(&mut self) -> Vec<Preparation> {
         std::mem::take(&mut self.preparations)
     }

@@ -3,10 +3,11 @@
 use super::{Error, KeyRange};
 use std::sync::Arc;
 
-/// The most parts that [`Cuts::even`] computes, which takes 64 MiB.
+/// The maximum number of parts that [`Cuts::even`] computes. Their boundaries take 64 MiB.
 ///
-/// It cannot refuse a larger count itself, because `None` would create a namespace with one bundle.
-/// The bound is far above what a log accepts, because programs also cut ranges for other uses.
+/// A larger count is lowered rather than refused, because `None` would create a namespace with one
+/// bundle. The bound is far above what a log accepts, because programs also cut ranges for other
+/// uses.
 const EVEN_PARTS_MAX: u32 = 1 << 24;
 
 /// The boundaries that divide a range into two or more parts. There is at least one, and they

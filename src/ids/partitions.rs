@@ -2,8 +2,9 @@
 
 use super::{BundleId, Cuts, Error, KeyRange, Namespace};
 
-/// The suffix that marks a namespace of fixed partitions. Being part of the name, it binds every
-/// broker, balancer and operator without a setting. Stored; keep stable.
+/// The suffix that marks a namespace of fixed partitions. It is part of the name, so that all
+/// brokers and tools know not to split or merge its bundles, without any setting. Stored; keep
+/// stable.
 const SUFFIX: &str = "~fixed";
 
 /// The separator between a job's name and the index, in the namespace of a job's partition. Stored;

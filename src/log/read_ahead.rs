@@ -119,8 +119,8 @@ fn read_batch(
     }
 }
 
-/// Sends copies of everything that `read` yields. The first argument is the segment that the
-/// receiver knows, and how many of its names.
+/// Copies the records that `read` yields, and passes them to `send` in chunks. The tuple describes
+/// the receiver's dictionary: its segment, and how many broker and bundle names it already has.
 fn send_chunks<T>(
     (mut segment, mut brokers, mut bundles): (Position, usize, usize),
     send: &dyn Fn(Vec<Decoded>),

@@ -19,8 +19,8 @@ use std::collections::HashSet;
 const DEPARTED_MIN: usize = 500;
 
 /// The maximum number of sessions that are added back after old sessions are removed. Even with the
-/// longest names, their entries fit into one frame with the signal, so a crash cannot separate
-/// them.
+/// longest names, their entries fit into one frame with the entry that removes the sessions, so a
+/// crash cannot separate them.
 const RESTORED_MAX: usize = 2_000;
 
 /// The sessions to remove from the table.

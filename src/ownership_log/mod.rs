@@ -413,7 +413,8 @@ impl OwnershipLog {
         Ok(())
     }
 
-    /// Whether a bundle is assigned to the placeholder that only a leader can replace.
+    /// Returns whether a bundle is `Assigning` without a real destination, and so waits for a
+    /// leader to choose one.
     fn awaits_leader(&self, bundle: &BundleId) -> bool {
         let record = self.view().get(bundle).map(|row| &row.record);
         let Some(Record::Assigning { destination }) = record else {

@@ -6,8 +6,8 @@ use crate::table::Destination;
 
 const OPERATOR: &str = "operator:ownership-log";
 
-/// The author of entries that no broker writes. Brokers that start on the log wait for its former
-/// authors to return, but not for operators.
+/// Returns the author name for entries that are written on behalf of no broker. It is an operator's
+/// name, because brokers that start on the log would wait for any other former author to return.
 pub(super) fn operator() -> BrokerId {
     BrokerId::new(OPERATOR).expect("the name is valid")
 }

@@ -21,8 +21,9 @@ const BATCH_BUNDLES_MAX: usize = 500;
 
 /// The bundles whose fencing tokens were issued before the log was restored, and must be renewed.
 pub(super) struct Renewal {
-    /// The bundles that are being split, which are renewed separately. Each needs a single entry,
-    /// but of any size, which could push a frame boundary between the entries of another bundle.
+    /// The bundles that are being split, which are renewed separately. Each needs only one entry,
+    /// but that can be so large that another bundle's entries would no longer fit into the same
+    /// atomic write.
     splitting: Vec<BundleId>,
     others: Vec<BundleId>,
 }

@@ -54,8 +54,9 @@ impl Schedule {
         policy.due(&counters, now).is_some()
     }
 
-    /// Whether to compact because the disk is full. If that did not help, a caller that retries in
-    /// a loop must not cause a snapshot each time.
+    /// Returns whether a compaction may be attempted for a full disk: there are new entries, or the
+    /// last attempt was long enough ago. This keeps a caller that retries in a loop from causing a
+    /// snapshot each time.
     pub(super) fn may_free_space(&self, now: Tick) -> bool {
         let is_long_ago = |last| now.since(last) >= Policy::default().interval_min;
         self.has_new_entries || self.last_attempt.is_none_or(is_long_ago)

@@ -14,7 +14,8 @@ thread_local! {
     static WAS_SHORT: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Waits while the condition holds, and may [poll](poll_before) first.
+/// Blocks on the condition variable `on` while `condition` is true. [Polls](poll_before) briefly
+/// first if this thread's last wait was short.
 pub(crate) fn poll_while<T>(
     on: &Condvar,
     guard: &mut MutexGuard<'_, T>,

@@ -20,10 +20,10 @@ const PROBE_CHOICES: usize = 4;
 /// Plans one round, and returns the plan with the strategy's findings.
 ///
 /// An [avoided](Context::avoided) broker that is colder than the healthy ones is hidden from the
-/// strategy, which would otherwise choose it in every round. A hotter one takes part, so that it
-/// can shed, and so does one that may only be slow, so that the others leave it its share. None of
-/// them receives anything but a probe. Bundles on a broker that may not have them are moved too.
-/// None of this applies to reference mode.
+/// strategy, which would otherwise choose it in every round. A hotter one stays visible, so that it
+/// can shed. So does one that might just be slow, so that its share of the load does not go to
+/// others. An avoided broker receives at most one bundle, as a test. The plan also moves bundles
+/// away from brokers that are not allowed to own them. None of this applies to reference mode.
 pub(crate) fn plan_round(
     shedder: &mut dyn Shedder,
     load: &ClusterLoad,

@@ -15,8 +15,8 @@ pub const RESERVE_BYTES_MAX: u64 = 65_536;
 /// smaller keeps none.
 const RESERVE_BYTES_MIN: u64 = 1_024;
 
-/// The divisor that gives a queue's advance reservation from its equal share of the limit. All such
-/// reserves together are at most twice the limit divided by this number.
+/// A queue reserves its equal share of the memory limit, divided by this number, in advance. All
+/// such reserves together are at most twice the limit divided by this number.
 const RESERVE_DIVISOR: u64 = 128;
 
 /// Tracks the bytes that one queue holds, and those it has reserved from the shared memory limit.
@@ -31,7 +31,7 @@ pub(super) struct QueueAccount {
     is_closed: bool,
     /// How many of the memory limit's requests to halve all queues this queue has applied.
     halvings: u64,
-    /// How often the memory limit had been exceeded when this queue last checked.
+    /// How many times the memory limit had been exceeded when this queue last checked.
     overruns: u64,
     /// The last value of the limit's counter of shrink requests that this queue has seen.
     shrink_requests: u64,
@@ -78,9 +78,10 @@ impl QueueAccount {
         is_requested && self.charged > self.limit.fair_share()
     }
 
-    /// How many of the queue's `count` items fit in its fair share, if it holds more than that
-    /// and the limit was exceeded since the last call. The current usage would not do: a queue that
-    /// always fills before the others would never see it above the limit.
+    /// Returns how many of the queue's `count` items fit in its fair share of memory. Returns
+    /// `None` if all fit, or if the limit has not been exceeded since the last call. Checking only
+    /// the current usage would miss a queue that always fills before the others, while usage is
+    /// still low.
     pub(super) fn count_within_share(&mut self, count: usize) -> Option<usize> {
         let overruns = self.limit.overruns();
         if std::mem::replace(&mut self.overruns, overruns) == overruns {
@@ -131,8 +132,8 @@ impl QueueAccount {
         self.refund(0)
     }
 
-    /// Returns how often the memory limit has asked all queues to halve their size since the last
-    /// call.
+    /// Returns how many times the memory limit has asked all queues to halve their size since the
+    /// last call.
     pub(super) fn take_halvings(&mut self) -> u64 {
         let halvings = self.limit.halvings();
         halvings - std::mem::replace(&mut self.halvings, halvings)

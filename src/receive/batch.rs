@@ -51,8 +51,9 @@ impl Batch {
             .count()
     }
 
-    /// The smallest queue size that can fill a batch. The queue may withhold up to half of its
-    /// permits, less one, and the others must suffice for a batch.
+    /// Returns the smallest queue size that can fill a batch, which is nearly twice `count_max`. A
+    /// queue grants used permits again only once they reach half of its size, so the remaining ones
+    /// must suffice for a batch.
     pub(super) fn size_min(&self) -> usize {
         self.count_max
             .max(1)

@@ -161,9 +161,9 @@ impl Flow {
         self.grant()
     }
 
-    /// Handles a consumer that wants more than there is. If the last put had filled the queue, and
-    /// the size is not the largest, it calls `next_size` and grows to the result, at most to twice
-    /// the size. Returns how many permits this grants.
+    /// Grows the queue for a consumer that has found too few items, if the last put had filled it.
+    /// The new size is the result of `next_size`, but at most twice the old one. Returns the number
+    /// of permits that this grants.
     pub(crate) fn on_demand(&mut self, next_size: impl FnOnce() -> Option<usize>) -> usize {
         if !self.was_full || self.size == self.size_max {
             self.was_full = false;
@@ -200,9 +200,9 @@ impl Flow {
     }
 
     /// Shrinks a queue with a local producer to the items that it holds, but not below its initial
-    /// size, which revokes the other permits. This applies only above four times the initial size,
-    /// where halving is too slow: queues have been halved only twice when usage reaches twice the
-    /// limit.
+    /// size, which revokes the other permits. Does nothing unless the queue is over four times its
+    /// initial size. Halving suffices for smaller queues, because it happens twice by the time
+    /// usage reaches twice the limit.
     pub(crate) fn revoke_permits(&mut self) {
         if self.side == Side::Local && self.size > self.size_initial.saturating_mul(4) {
             self.shrink_to(self.queued.max(self.size_initial));

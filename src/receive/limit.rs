@@ -72,8 +72,8 @@ struct Shared {
     /// The number of reservations that wait for memory. While it is zero, a release need not take
     /// the lock.
     waiting: AtomicUsize,
-    /// How often a queue below its fair share could not grow, and so asked the larger queues to
-    /// shrink.
+    /// How many times a queue below its fair share could not grow, and so asked the larger queues
+    /// to shrink.
     shrink_requests: AtomicU64,
     /// The number of queues that share the limit.
     queues: AtomicU64,
@@ -184,17 +184,17 @@ impl MemoryLimit {
         self.0.usage.may_grow()
     }
 
-    /// How often usage has grown to more than the limit.
+    /// Returns how many times a reservation has left the usage above the limit.
     pub(super) fn overruns(&self) -> u64 {
         self.0.usage.overruns()
     }
 
-    /// How often queues had to halve their size.
+    /// Returns how many times all queues have been asked to halve their size.
     pub(super) fn halvings(&self) -> u64 {
         self.0.usage.halvings()
     }
 
-    /// Returns how often the queues above their fair share have been asked to shrink.
+    /// Returns how many times the queues above their fair share have been asked to shrink.
     pub(super) fn shrink_requests(&self) -> u64 {
         self.0.shrink_requests.load(Ordering::Acquire)
     }
@@ -222,8 +222,8 @@ impl MemoryLimit {
         Some(limit / divisor / queues)
     }
 
-    /// Returns how many bytes' worth of permits a queue may have granted to its remote producer in
-    /// total. `own` is the amount currently recorded for that queue.
+    /// Returns the maximum memory, in bytes, that a queue may commit by granting permits to its
+    /// remote producer. The result includes `own`, which the queue has already committed.
     ///
     /// The memory above the growth threshold is only for queues within their fair share. As they
     /// take it, the larger queues have less room, and shrink.

@@ -114,8 +114,9 @@ impl<T> QueueState<T> {
         }
     }
 
-    /// Shrinks to the queue's share of a limit that was exceeded, given the `count` of charged
-    /// items. Halving alone does not enforce the limit: it stops when usage stops doubling.
+    /// Shrinks the queue to its fair share of memory if the limit has been exceeded. `count` is the
+    /// number of items charged to its account. Halving alone would not enforce the limit, because
+    /// it is repeated only when usage doubles.
     fn fit_in_share(&mut self, count: usize) {
         let account = self.account.as_mut();
         if let Some(fitting) = account.and_then(|account| account.count_within_share(count)) {
@@ -253,8 +254,8 @@ impl<T> QueueState<T> {
     }
 
     /// Returns whether the queue may grow regardless of current memory usage: it has a remote
-    /// producer, and is too small for a batch. Such a queue starts small, and the memory that
-    /// others use must not keep it so if its own permits fit.
+    /// producer, and is too small for a batch. Such a queue starts small, and must be able to reach
+    /// the size of a batch as long as its permits fit in the limit.
     fn grows_by_commitment_alone(&self) -> bool {
         self.commitment.is_some() && self.flow.is_below_initial_size()
     }

@@ -22,9 +22,9 @@ pub(super) struct Usage {
     /// usage, level 3 at four times, and so on. It returns to 0 only when queues may grow again, so
     /// a usage that oscillates around a threshold shrinks them only once.
     level: AtomicU32,
-    /// How often queues had to halve their size.
+    /// How many times all queues have been asked to halve their size.
     halvings: AtomicU64,
-    /// How often a reservation has left the usage above the limit.
+    /// How many times a reservation has left the usage above the limit.
     overruns: AtomicU64,
 }
 

@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 /// oldest one that can hold the table.
 pub const FORMAT_VERSION: u32 = 2;
 
-/// The format version that every reader of this protocol version knows.
+/// Returns the snapshot format version to write for a log with this protocol version. Every release
+/// that supports the protocol version can read that format.
 pub(super) const fn version_for(rules_version: u32) -> u32 {
     if rules_version < OFFERS_SINCE { 1 } else { 2 }
 }
@@ -28,7 +29,7 @@ pub const BLOCK_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 /// The magic bytes at the start of a snapshot's first block. Stored; keep stable.
 pub(super) const MAGIC: [u8; 8] = *b"deedsnap";
 
-/// The most bytes that a stored number takes: a tag and eight bytes.
+/// The maximum size of a stored number, in bytes: a tag and eight bytes.
 pub(super) const NUMBER_BYTES_MAX: usize = 9;
 
 /// The chain value of a block: the CRC-32 of the chain value before it and of the other bytes of

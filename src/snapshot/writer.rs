@@ -100,8 +100,9 @@ impl Writer {
         self.write_list(StoredPart::Offers, offers, StoredOffer::store)
     }
 
-    /// Adds the failed attempts, before the first of `row_count` rows. They can have no blocks of
-    /// their own, so they are spread over those of the rows.
+    /// Adds the table's failed attempts to the snapshot. Call it before writing the first of the
+    /// `row_count` rows. The attempts are spread over the blocks of the rows, because earlier
+    /// releases would reject a new kind of block.
     pub(crate) fn add_attempts(&mut self, attempts: &Attempts, row_count: usize) {
         self.attempts = attempts::to_items(attempts).into_iter();
         self.attempts_per_row = self.attempts.len().div_ceil(row_count.max(1));

@@ -31,7 +31,7 @@ pub(crate) use std::{
     thread, thread_local,
 };
 
-/// Locks for reading, ahead of a writer that waits for other readers.
+/// Takes a read lock without queueing behind a waiting writer, if other readers hold the lock.
 fn read_lock_recursive<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
     #[cfg(not(shuttle))]
     return lock.read_recursive();

@@ -35,15 +35,17 @@ impl LockId {
         Some(found.ok()??.1)
     }
 
-    /// Panics if blocking would deadlock, because the writer needs this thread to make progress.
+    /// Panics if this thread holds the lock or is its only writer. Blocking on a result that needs
+    /// the lock would then deadlock.
     pub(crate) fn check_may_wait(self) {
         if self.role().is_some() {
             reject("cannot wait for a channel inside its own `read`, listener or Placement");
         }
     }
 
-    /// Panics if the thread holds the lock, where waiting for a future would deadlock. The writer
-    /// may poll a future between its writes, when it wakes a task.
+    /// Panics if this thread holds the lock, because awaiting a result that needs the lock would
+    /// deadlock. The writer's thread passes the check between its writes, since waking a task can
+    /// poll a future there.
     pub(crate) fn check_may_poll(self) {
         if self.role() != Some(Role::NextWriter) {
             self.check_may_wait();
@@ -92,8 +94,8 @@ impl<T> ReentrantLock<T> {
         self.enter((), Role::NextWriter)
     }
 
-    /// Panics if the thread holds the lock for writing. Call it before taking a lock whose holder
-    /// may read.
+    /// Panics if this thread holds the lock for writing. Call it before taking another lock whose
+    /// holder might wait to read this one, which would deadlock.
     pub(crate) fn check_may_read(&self) {
         if self.id().role() == Some(Role::Writer) {
             reject("a Placement must not call its own channel");

@@ -24,7 +24,8 @@ enum Form {
     Same,
     /// The value is in MiB, while the setting is in bytes.
     Mebibytes,
-    /// A number that disables its rule unless it is positive. Our setting uses 0 for that.
+    /// A threshold for which zero or a negative value disables the rule. Negative values convert to
+    /// 0, which has the same effect in deedbook.
     AboveZero,
     /// A number, or -1 for no limit. The field is the value of our setting that means no limit.
     Limit(&'static str),
@@ -235,7 +236,8 @@ const DEFAULTS_OF_4: [(&str, &str); 3] = [
     ("maxUnloadPercentage", "0.2"),
 ];
 
-/// Keys about how brokers measure, publish and store their data. The input shows their effect.
+/// Keys that control how brokers measure, publish and store their data. The command does not warn
+/// that they are unused, because the load reports already reflect them.
 pub(super) const REPORTING_KEYS: [&str; 8] = [
     "loadBalancerHostUsageCheckIntervalMinutes",
     "loadBalancerMaxNumberOfBundlesInBundleLoadReport",
@@ -269,7 +271,7 @@ const FAMILIES: [&str; 7] = [
     "minUnload",
 ];
 
-/// The keys of a strategy. The global strategy has those of `avg`.
+/// Returns the `broker.conf` keys that configure a strategy. `global` uses the same keys as `avg`.
 pub(super) const fn strategy_keys(strategy: Strategy) -> &'static [Key] {
     match strategy {
         Strategy::Avg | Strategy::Global => AVG,

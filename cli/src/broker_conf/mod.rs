@@ -119,7 +119,8 @@ impl BrokerConf {
         self.class("loadManagerClassName") == Some("ExtensibleLoadManagerImpl")
     }
 
-    /// The brokers' shedding strategy. Without a key it is that of Apache Pulsar 5.
+    /// Returns the shedding strategy that the brokers use. If the file names none, this is the
+    /// default of Apache Pulsar 5.
     pub(crate) fn strategy(&self) -> Result<Strategy, Error> {
         let named = self.class("loadBalancerLoadSheddingStrategy");
         if self.is_extensible() {
@@ -283,8 +284,8 @@ impl BrokerConf {
         })
     }
 
-    /// Returns a warning if `AvgShedder` is only the shedder or only the placement. That class
-    /// works only if it is both.
+    /// Returns a warning if `AvgShedder` is configured as the shedder but not as the placement, or
+    /// the reverse. That class works only if it has both roles.
     fn mismatch(&self) -> Option<String> {
         let placement = self.class("loadBalancerLoadPlacementStrategy")?;
         let shedder = self.class("loadBalancerLoadSheddingStrategy");

@@ -27,8 +27,8 @@ struct Walk<'a> {
 #[derive(Clone, Copy)]
 struct Place {
     depth: usize,
-    /// Whether a mapping at this place is only a template if a merge key includes it elsewhere.
-    /// That is so at the top level, and in the `x-` sections of a compose file.
+    /// Whether this place can hold templates, as the top level and the `x-` sections of a compose
+    /// file can. A mapping here that a merge key (`<<`) refers to is read only where it is merged.
     has_templates: bool,
 }
 

@@ -25,7 +25,8 @@ const RATES: [u32; 5] = [1, 10, 100, 1_000, 10_000];
 /// The name of the runs at a fixed rate.
 const RATE: &str = "rate";
 
-/// A further rate for three partitions: the highest with published sizes.
+/// An extra rate for the runs with three partitions, in messages per second. It is the highest rate
+/// for which Apache Pulsar has published queue sizes.
 const RATE_OF_THREE: u32 = 40_000;
 
 /// The sizes that Apache Pulsar's queues reached at the rates that are simulated here: messages a

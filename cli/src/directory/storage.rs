@@ -46,8 +46,9 @@ impl LogDirectory {
         Ok(Arc::new(Self { storage, ownership }))
     }
 
-    /// Like [`create_similar`](Self::create_similar), but the directory gets its name only when it
-    /// has its owner. After a crash, the next run would otherwise keep the wrong one.
+    /// Like [`create_similar`](Self::create_similar), but sets the owner under a temporary name,
+    /// and then renames the directory. A crash could otherwise leave it with the wrong owner, which
+    /// the next run would keep.
     pub(super) fn create_similar_atomically(&self, path: &Path) -> Result<Arc<Self>, Error> {
         let ownership = self.ownership.clone();
         let unnamed = with_added_extension(path, staging::NAME);
@@ -85,7 +86,8 @@ impl LogDirectory {
         Ok(inside)
     }
 
-    /// Fills a new directory with these files, or leaves nothing.
+    /// Creates the directory `target`, and copies the named files into it with `duplicate_file`.
+    /// Removes the directory again if a copy fails.
     fn duplicate(
         &self,
         names: &[String],

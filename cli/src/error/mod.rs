@@ -157,7 +157,7 @@ pub enum Error {
         /// The name that was given to `--explain`.
         name: String,
     },
-    /// No report has this broker, but some have one that may be meant.
+    /// The named broker is not in the load reports, but brokers with similar names are.
     #[error(
         "no report has {name}; --{flag} takes the full name, such as {}",
         list(fitting)
@@ -167,7 +167,7 @@ pub enum Error {
         flag: &'static str,
         /// The name of the broker, as the user gave it.
         name: BrokerId,
-        /// The brokers that may be meant.
+        /// The reported brokers whose names are similar.
         fitting: Vec<BrokerId>,
     },
     /// A file of profiles is invalid.
@@ -486,7 +486,7 @@ pub enum Error {
         /// When the retained history starts, or `None` if its entries have no timestamps.
         from: Option<String>,
     },
-    /// A user gives too many commands at once.
+    /// A user is running too many commands on the cluster at the same time.
     #[error("{user} already has {max} commands running; wait for one to finish")]
     TooManyOperators {
         /// The user who runs the commands, usually as `USER@HOST`.

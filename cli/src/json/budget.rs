@@ -26,7 +26,8 @@ pub(crate) struct Budget {
     exceeded: Option<String>,
 }
 
-/// A JSON value within the limits, for input that can be read only once.
+/// A JSON value whose size and depth limits are checked while it is deserialized. Use it for
+/// streams, which cannot be checked in a separate pass.
 #[derive(Debug)]
 pub(crate) struct Bounded(pub(crate) Value);
 

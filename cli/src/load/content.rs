@@ -137,9 +137,9 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
     Ok(())
 }
 
-/// Returns the topics whose messages follow each other in a file, each with the index of its last
-/// message that has content. Only this order identifies the topic of an empty message. The result
-/// is empty if the topics are interleaved.
+/// Returns the load topics in the order in which a file lists them, each with the index of its last
+/// non-empty message. An empty message can be attributed to a topic only by this order. Returns an
+/// empty list if the topics are interleaved.
 fn recorded_topics(messages: &[Message]) -> Vec<(LoadTopic, usize)> {
     let mut recorded: Vec<(LoadTopic, usize)> = Vec::new();
     for (index, Message { content, .. }) in messages.iter().enumerate() {
@@ -263,8 +263,8 @@ fn without_log(text: &str) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// The reports or messages in an object that has one for each broker. Any other object is a report
-/// itself.
+/// Splits a JSON object that is keyed by broker into its reports or messages. Any other object is
+/// returned as a single report.
 fn by_broker(fields: Map<String, Value>) -> Vec<Value> {
     let is_message = |value: &Value| {
         let topic_fields = ["weightedMaxEMA", "topBundlesLoadData"];

@@ -1,4 +1,4 @@
-//! How much load an input has that takes no part in a plan or a simulation.
+//! Describes the load in the input that a plan or a simulation leaves out.
 
 use crate::text::{count, rate};
 use deedbook::ids::BrokerId;

@@ -57,9 +57,10 @@ impl Reports {
         !self.smoothed.is_empty()
     }
 
-    /// The load of the whole cluster, with notes on what was ignored or repaired. Reports older
-    /// than the newest by more than `age_max` do not count. A strategy that decides by smoothed
-    /// load gives the weights for it.
+    /// Combines the reports into the load of the cluster, and returns it with notes on what was
+    /// ignored or repaired. Drops reports that are more than `age_max` older than the newest. If
+    /// `strategies` includes `transfer`, its weights are used for any smoothed load that brokers
+    /// have not published.
     pub(crate) fn take_cluster(
         &mut self,
         age_max: Option<Duration>,
@@ -105,8 +106,8 @@ pub(crate) fn as_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
     Ok(text.replace('\u{a0}', " "))
 }
 
-/// Reads files and directories of load reports; `-` is standard input. Files in `others` are read
-/// for something else, and passed over in directories.
+/// Reads files and directories of load reports; `-` is standard input. `others` lists the command's
+/// other input files, which are skipped if a directory contains them.
 pub(crate) fn read_reports(paths: &[PathBuf], others: &[&Path]) -> Result<Reports, Error> {
     let others = others.iter().filter_map(|path| path.canonicalize().ok());
     let mut collector = Collector {

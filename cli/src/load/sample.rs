@@ -54,7 +54,8 @@ impl<'a> Sample<'a> {
     }
 }
 
-/// The name of a line's metric, without parsing the rest unless the name is among the labels.
+/// Returns the name of the metric in a line. Parses the whole line only if the name is inside the
+/// braces with the labels.
 pub(super) fn metric_name(line: &str) -> Option<Cow<'_, str>> {
     word(&mut &*line).or_else(|| Some(Sample::parse(line)?.name))
 }

@@ -19,7 +19,8 @@ const ADVICE: &str = "name the columns with --columns TIME,SHARD,LOAD, or with -
 /// The maximum number of columns that a message lists.
 const LISTED_MAX: usize = 6;
 
-/// A column that changes this many times less often than another may be a setting.
+/// A column is suspected to hold a setting rather than a load if another candidate changes this
+/// many times as often.
 const SETTING_CHANGE_RATIO: usize = 10;
 
 /// Words that mark a heading as a limit rather than a load, as in `rate_limit`.
@@ -110,8 +111,8 @@ struct Table<'a> {
 }
 
 impl Table<'_> {
-    /// Takes cells such as `250m` for numbers if their heading says so, or if the table has no
-    /// other load. Otherwise they are names, or are ignored.
+    /// Treats columns of cells such as `250m` as numbers if their heading names a load, or if the
+    /// table has no other load column. Otherwise they are read as names, or ignored.
     fn resolve_unknown_units(&mut self) {
         let Ok(time) = self.time() else { return };
         let has_load = self.beside(time).into_iter().any(|column| {
@@ -221,7 +222,7 @@ impl Table<'_> {
         Ok(())
     }
 
-    /// The columns that together give the time.
+    /// Returns the `time` column, preceded by the date column if the table has a separate one.
     fn moment<'c>(&'c self, time: &'c Column) -> Vec<&'c Column> {
         self.date(time).into_iter().chain([time]).collect()
     }
@@ -470,7 +471,8 @@ impl Table<'_> {
         Ok(Layout::Wide { shards })
     }
 
-    /// The columns that may hold shards or load.
+    /// Returns the candidates for the shard and load columns: all except blank columns, times and
+    /// row numbers.
     fn beside(&self, time: &Column) -> Vec<&Column> {
         let date = self.date(time).unwrap_or(time);
         self.select(|column| {
@@ -480,7 +482,8 @@ impl Table<'_> {
         })
     }
 
-    /// Whether a spare column numbers the rows, or repeats their time as Unix time.
+    /// Returns whether a column only holds row numbers or a second, Unix timestamp. This is never
+    /// assumed in a table of three columns, which needs them all.
     fn labels_rows(&self, column: &Column) -> bool {
         let heading = self.heading(column).to_lowercase();
         let is_row_number = column.index == 0

@@ -5,7 +5,8 @@
 use super::preview::{Column, Kind, Preview};
 use super::times::is_unix_time;
 
-/// Finds a column of instants that contradicts the plain numbers in `time`, which may be durations.
+/// Looks for a more plausible time column than `time`, whose plain numbers could be durations.
+/// Returns a column of dates or Unix times whose order disagrees with those numbers.
 pub(super) fn better_time<'a>(
     preview: &'a Preview,
     time: &Column,
@@ -26,8 +27,9 @@ pub(super) fn better_time<'a>(
     })
 }
 
-/// Finds a column that tells the rows of each `moment` apart with far fewer values than `shard`,
-/// which may be a measurement.
+/// Looks for a more plausible shard column than `shard`, which could be a measurement. Returns a
+/// column that has far fewer distinct values, and that identifies each row together with the time
+/// columns in `moment`.
 pub(super) fn better_shard<'a>(
     preview: &'a Preview,
     moment: &[&Column],

@@ -10,7 +10,8 @@ use super::some_shards;
 use crate::text::count;
 use clap::ValueEnum;
 
-/// A counter rises at least this often for each reset. A rate falls about as often as it rises.
+/// The minimum ratio of rises to falls for a series to look like a counter. A counter falls only
+/// when it is reset, while a rate falls about as often as it rises.
 const RISES_PER_RESET_MIN: usize = 10;
 
 /// A series that rises this many times, and hardly falls, is taken for a counter. A measured rate
@@ -20,7 +21,8 @@ const LONG_RISE: usize = 200;
 /// A fall to below this share of the previous value looks like the restart of a counter.
 const RESTART_SHARE: f64 = 0.1;
 
-/// Rounding gets a note if its step exceeds this share of a counter's increase per sample.
+/// The user is warned of rounded counters if their last digit is worth more than this fraction of
+/// their increase per sample.
 const NOTABLE_ROUNDING: f64 = 0.1;
 
 const COUNTER_WORDS: &[&str] = &["total", "counter", "cumulative", "offset"];
@@ -87,8 +89,8 @@ impl Trend {
     }
 }
 
-/// Converts the table to rates if it is `stated` to hold counters, or clearly does. A doubtful
-/// table is left as it is, with a note.
+/// Converts the table's values to rates if they are counters, according to `stated` or else to
+/// clear evidence in the data. If that is unclear, leaves them unchanged and adds a note.
 pub(super) fn convert(
     samples: &mut Samples,
     stated: Option<Values>,

@@ -176,8 +176,8 @@ impl Row {
     }
 
     /// Returns whether this row has the same kinds of values as `model`, a typical row of data.
-    /// Some values may be missing, but not the first one, and not all the others, as in a title
-    /// that is only a date.
+    /// Values may be missing, except for the first one and, if `model` has several, one more. So a
+    /// title that is only a date does not match.
     fn resembles(&self, model: &Self) -> bool {
         let mut matches = 0;
         for column in model.value_columns() {
@@ -190,8 +190,8 @@ impl Row {
         self.may_be_data() && matches >= model.values.min(2)
     }
 
-    /// Returns whether this row could be the header above the data row `model`. Shards may be
-    /// numbered, so only the first column of values cannot have a number above it.
+    /// Returns whether this row could be the header above the data row `model`. Headings can be the
+    /// numbers of shards, so a number rules this out only above the first value of `model`.
     fn may_be_header_of(&self, model: &Self) -> bool {
         let first = model.value_columns().next().unwrap_or(0);
         self.kinds.len() >= COLUMNS_MIN
@@ -199,8 +199,8 @@ impl Row {
             && !self.kinds.contains(&Kind::Date)
     }
 
-    /// Counts the values of the data row `model` for which this row has text. The first column
-    /// always counts, because its heading may be empty.
+    /// Counts the columns in which this row has text and the data row `model` has a number or a
+    /// time. The first column always counts, because its heading may be empty.
     fn labels_above(&self, model: &Self) -> usize {
         let is_label = |column: &usize| *column == 0 || self.kind(*column) == Kind::Text;
         model.value_columns().filter(is_label).count()

@@ -1,4 +1,5 @@
-//! Conventional headings. They choose among the columns that the cells leave possible.
+//! Recognises conventional headings, which decide a column's role if the cells of several columns
+//! fit it.
 
 /// Words that mark a rate.
 pub(super) const RATE_WORDS: &[&str] = &[

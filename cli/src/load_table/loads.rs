@@ -47,7 +47,8 @@ const PREFIXES: &[(&str, f64)] = &[
     ("", 1.0),
 ];
 
-/// What a load's only separator is, if it could mark either decimals or thousands.
+/// The ambiguous separator in a number such as `1,234` or `1.234`, where it could mark either
+/// decimals or thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Separator {
     Unambiguous,
@@ -131,7 +132,8 @@ impl Loads {
         Ok((load, separator))
     }
 
-    /// The sum of the steps to which the loads were rounded, such as 10 for `1.42 K`.
+    /// Returns the value of the last digit, summed over all loads that were shortened for display.
+    /// For example, `1.42 K` adds 10.
     pub(super) const fn rounding(&self, notation: Notation) -> f64 {
         match notation {
             Notation::American => self.american_rounding,
@@ -139,7 +141,8 @@ impl Loads {
         }
     }
 
-    /// Whether the unit rules out counters. Of the known units, only bytes can be counted.
+    /// Returns whether the loads have a unit such as `req/s` or `%`, and so cannot be counters.
+    /// Bytes are the only known unit that a counter can have.
     pub(super) fn has_rate_unit(&self) -> bool {
         let unit = self.unit.as_ref().map_or("", |(unit, _)| unit.as_str());
         self.has_percent || !matches!(unit, "" | "B")
@@ -186,8 +189,9 @@ fn check_unit(first: &mut Option<(String, String)>, unit: &str, text: &str) -> R
     ))
 }
 
-/// The digits of a load that was shortened for display: 331 for `3.31 TB`, `3.31 days`, or a
-/// spreadsheet's `3.31E+12`. Programs that write `3.31e+12` omit only zeros.
+/// Returns the digits of a load that was shortened for display: 331 for `3.31 TB`, `3.31 days`, or
+/// a spreadsheet's `3.31E+12`. Returns `None` for other loads, including `3.31e+12`, because
+/// programs that write that form omit only zeros.
 fn rounded_digits(text: &str, known_unit: Option<&str>) -> Option<f64> {
     let (number, suffix) = text.split_at(text.find(char::is_alphabetic)?);
     let is_shortened = match known_unit {
@@ -226,7 +230,8 @@ pub(super) fn quantity(text: &str) -> Option<(Readings, Option<&str>)> {
     ))
 }
 
-/// Reads a number before anything that could be a unit, as in `250m` or `1.42 cores`.
+/// Splits text such as `250m` or `1.42 cores` into its number and its suffix. Returns `None` unless
+/// it has both.
 pub(super) fn with_suffix(text: &str) -> Option<(Readings, &str)> {
     let digits =
         text.trim_end_matches(|c: char| c.is_alphabetic() || c.is_whitespace() || c == '/');

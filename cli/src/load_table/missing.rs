@@ -5,9 +5,9 @@ use super::samples::{Sample, Samples};
 use super::some_shards;
 use crate::text::count;
 
-/// The maximum number of missing values at either end of a series that count as a gap. A longer
-/// inner gap raises the limit to its length. If more values are missing, the shard is assumed not
-/// to have existed at the time.
+/// The maximum number of missing values at the start or end of a series that are treated as a gap
+/// in the data. If more are missing, the shard is assumed not to have existed then. A series with a
+/// longer gap in its middle uses that length as the limit.
 const END_GAP_MAX: usize = 5;
 
 pub(super) fn fill(table: &mut Samples) {

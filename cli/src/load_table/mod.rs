@@ -88,7 +88,8 @@ pub(crate) fn is_table(path: &Path) -> bool {
     }
 }
 
-/// Whether a stream is meant as a table. If one `is_expected`, only another format rules it out.
+/// Returns whether a stream should be read as a load table. If `is_expected` is set, only JSON
+/// other than a query result is ruled out.
 pub(crate) fn has_table(input: &Input<'_>, is_expected: bool) -> bool {
     let start = start_of(input);
     if start.starts_with(['{', '[']) {

@@ -77,8 +77,8 @@ impl Evidence {
         Ok(())
     }
 
-    /// The notation of the column. If no cell decides it, that is an error with this `explanation`,
-    /// unless one is `implied` by the column as a whole.
+    /// Returns the notation of the column. If some cells are ambiguous and none decides the
+    /// notation, calls `implied`, and fails with `explanation` if that returns `None`.
     pub(super) fn notation(
         &self,
         implied: impl FnOnce() -> Option<Notation>,

@@ -31,7 +31,8 @@ pub(super) struct Samples {
     pub(super) is_continuous: bool,
     /// Whether the cells have a unit such as `req/s` or `%`.
     pub(super) has_rate_unit: bool,
-    /// The sum of the steps to which the cells were rounded.
+    /// The value of the last digit, summed over all loads that were shortened for display. For
+    /// example, `1.42 K` adds 10.
     pub(super) rounding: f64,
     pub(super) notes: Vec<String>,
 }

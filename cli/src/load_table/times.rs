@@ -40,14 +40,15 @@ pub(super) enum Kind {
 /// The different times of a table. Each is parsed once, although every shard repeats it.
 #[derive(Debug, Default)]
 pub(super) struct Times {
-    /// The seconds in one unit of a number, if the heading names it.
+    /// The factor that converts numeric times to seconds, if the heading names their unit.
     unit: Option<f64>,
     indexes: HashMap<String, u32>,
     /// The value of each distinct time in both notations, in seconds.
     readings: Vec<Readings>,
     /// For each time, whether some shard has a load at it.
     is_loaded: Vec<bool>,
-    /// The latest new time. If the rows are sorted by time, it saves a lookup.
+    /// The text of the time that was added last. Comparing with it saves a lookup if the rows are
+    /// sorted by time.
     latest: String,
     kind: Option<Kind>,
     evidence: Evidence,

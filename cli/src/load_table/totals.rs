@@ -9,7 +9,8 @@ const TOLERANCE: f64 = 0.02;
 /// The approximate number of rounds that are sampled to find a total.
 const ROUNDS_COMPARED: usize = 100;
 
-/// Removes a shard if both its name and its load show a total. Either alone gets a note.
+/// Removes a shard that is named like a total and whose load is the sum of all others. If only one
+/// of these conditions holds, keeps the shard and adds a note.
 pub(super) fn check(table: &mut LoadTable) {
     let summing = summing_shard(table);
     let named = || table.shards.iter().position(|name| is_called_total(name));

@@ -90,8 +90,9 @@ impl Loaded {
         })
     }
 
-    /// The price of moving all traffic once in a run of this length. Balance is an average while
-    /// moves add up, so a trace pays per day: otherwise doing nothing would win on any long one.
+    /// Returns the cost, in points, of moving all traffic once in a run of `rounds` rounds. For a
+    /// load table of more than a day, it is divided by the number of days. Moves add up over time
+    /// while imbalance is averaged, so doing nothing would otherwise win every long run.
     pub(crate) fn move_price(&self, rounds: u32) -> f64 {
         let days = self.scenario.rounds.interval.as_secs_f64() * f64::from(rounds) / 86_400.0;
         if !self.is_trace || days <= 1.0 {
@@ -109,7 +110,7 @@ impl Loaded {
         }
     }
 
-    /// The placement for destinations that a strategy leaves open.
+    /// Returns the placement that chooses a bundle's destination if the strategy does not.
     pub(crate) fn placement(&self) -> Option<PlacementKind> {
         self.scenario.placement.map(|(kind, _)| kind)
     }
@@ -253,7 +254,8 @@ struct File {
     rounds: RoundsForm,
     #[serde(default)]
     balance: BalanceForm,
-    /// The placement for destinations that the strategy leaves open, in the same mode.
+    /// The placement that chooses a bundle's destination if the strategy does not. It runs in the
+    /// strategy's mode.
     placement: Option<PlacementKind>,
     /// When bundles are split, and where.
     splits: Option<split::Config>,
@@ -336,8 +338,8 @@ fn parse(toml: &str) -> Result<(File, Settings), String> {
     Ok((file, shedder))
 }
 
-/// Reads a scenario file and the load reports that it names. The brokers' settings file may be
-/// beside them.
+/// Reads a scenario file and the load reports that it names. `conf` is the path of `broker.conf`,
+/// which is skipped if it lies among the reports.
 pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
     read_with(path, conf, &TableFlags::default())
 }

@@ -20,7 +20,8 @@ pub(super) const CPU_PERCENT: f64 = 50.0;
 const MESSAGES_PER_CORE: f64 = 25_000.0;
 const BYTES_PER_MESSAGE: f64 = 1_000.0;
 
-/// Deals the shards to the brokers in turn, and scales their load to an average CPU usage.
+/// Builds a scenario from a load table. Assigns the shards to the brokers round-robin, and scales
+/// their load so that the average CPU usage is `cpu_percent`.
 pub(super) fn traced(
     table: LoadTable,
     interval: Duration,
@@ -79,8 +80,8 @@ pub(super) fn traced(
     })
 }
 
-/// Deals the shards again, in an order that depends on the scenario's seed. A table does not say
-/// where they were, and one assignment can favour a strategy. Seed 1 keeps the order of the names.
+/// Shuffles the shards among the brokers, using the scenario's seed. A load table does not record
+/// owners, and any single assignment can favour one strategy. Seed 1 changes nothing.
 pub(super) fn shuffle_owners(scenario: &mut Scenario) {
     if scenario.seed == 1 {
         return;
@@ -95,7 +96,8 @@ pub(super) fn shuffle_owners(scenario: &mut Scenario) {
     }
 }
 
-/// Ten brokers, or fewer if they would have too few shards to balance.
+/// Returns the default brokers for a load table: one for every four shards, but at least 2 and at
+/// most 10.
 fn default_brokers(shards: usize) -> SyntheticBroker {
     SyntheticBroker {
         name: "broker-{n}".to_owned(),

@@ -18,7 +18,7 @@ const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 #[derive(Debug, Default)]
 pub(crate) struct Plot {
     rounds: usize,
-    /// The value of a full column.
+    /// The highest value in the plot, which is drawn as a bar of full height.
     top: f64,
     lines: Vec<Line>,
     /// The events, each with the index of the round before which it happened.

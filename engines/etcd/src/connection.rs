@@ -48,8 +48,9 @@ struct AttemptHistory {
 }
 
 impl AttemptHistory {
-    /// Records an attempt without a response, with its likely cause. A cause that was seen
-    /// repeatedly is kept despite an attempt without one.
+    /// Records an attempt that got no response. `cause` is the likely reason for a broken
+    /// connection, or `None` for a timeout. A timeout does not erase an earlier cause while broken
+    /// connections are in the majority.
     fn record_no_response(&mut self, cause: Option<TlsFault>) {
         self.had_no_response = true;
         self.broken_surplus = self

@@ -17,8 +17,8 @@ const PAGE_KEYS_MIN: i64 = 32;
 const PAGE_KEYS_MAX: i64 = 8_192;
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The most records to request after a position in the middle of the log. If there are more, all
-/// records are read instead: etcd has to search all keys to find those after a position.
+/// The maximum number of records to request by position, for a reader in the middle of the log. If
+/// more follow, the whole log is read instead, because etcd scans all keys for each such request.
 const RECENT_KEYS_MAX: i64 = 1_024;
 
 /// The limit on the bytes of records held in memory. Once it is reached, the values of further
@@ -63,10 +63,10 @@ pub(crate) struct Cursor {
     /// The next position to read. All records below it have been read.
     pub(crate) next: Position,
     /// The position after the last record that was read. No record can appear between it and
-    /// `next`, unless the log holds another history.
+    /// `next`, unless the log's history was replaced, as by a restore.
     after_last: Position,
     /// The key and position of the last record that was read. If the record is missing although it
-    /// was not trimmed, the log holds another history.
+    /// was not trimmed, the log's history was replaced, as by a restore.
     last: Option<(Vec<u8>, Position)>,
 }
 
@@ -107,12 +107,12 @@ impl Cursor {
         Ok(true)
     }
 
-    /// Checks whether the log can be read from this position on. Returns the current revision and
-    /// the lowest retained position.
+    /// Checks whether the log can be read from the cursor's position on. Returns the current
+    /// revision and the lowest retained position.
     ///
-    /// An older state than before means a restored backup, or a server that was just suspended:
-    /// some versions let it respond before it has caught up. So the older state is accepted only if
-    /// no server has shown a newer one within the timeout.
+    /// A server can answer with an older state than the cursor has seen. Either a backup was
+    /// restored, or the server was suspended and has not caught up, which some etcd versions allow.
+    /// So this tries the other servers, and accepts the older state only after the timeout.
     pub(crate) async fn check(&self) -> Result<(i64, Position), StopReason> {
         let retry_while_stale = async {
             loop {

@@ -135,8 +135,8 @@ impl Fault {
         }
     }
 
-    /// Returns a description of a TLS failure on a cluster that was reached before, which
-    /// [`Self::kind`] cannot express. Returns `None` for other faults.
+    /// Describes a TLS fault, which [`Self::kind`] cannot express. The text assumes that connecting
+    /// has worked before. Returns `None` for other faults.
     fn detail(self) -> Option<String> {
         match self {
             // The scheme has worked before, so this is rather a load balancer without a server.

@@ -18,7 +18,8 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-/// The most bytes of a report in a single key.
+/// The maximum size of one part of a compressed load report, in bytes. Each part has its own etcd
+/// key.
 const PART_BYTES_MAX: usize = 512 << 10;
 
 /// Writes and reads the load reports of a cluster on etcd.

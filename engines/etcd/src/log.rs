@@ -23,11 +23,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 
-/// The most appends in progress.
+/// The maximum number of concurrent appends. Further ones are refused as busy.
 const PENDING_MAX: usize = 10_000;
 
-/// The most keys to remove in one transaction. Larger transactions would slow down servers of
-/// version 3.4 permanently, and by default etcd accepts no more.
+/// The maximum number of keys to remove in one transaction. Larger transactions would slow down
+/// servers of version 3.4 permanently, and by default etcd accepts no more.
 const DELETES_PER_TXN_MAX: usize = 128;
 
 /// The log of a cluster on etcd.
@@ -36,7 +36,7 @@ pub(crate) struct EtcdLog {
     connection: Arc<Connection>,
     keys: Keys,
     id: LogId,
-    /// Holds a permit for each append that may be in progress.
+    /// Limits the number of concurrent appends. Each holds one permit.
     permits: Arc<Semaphore>,
     /// Whether etcd has denied the last compaction of its history.
     was_compaction_denied: Arc<AtomicBool>,

@@ -21,7 +21,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 /// The pause between two checks that the watch is up to date.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a watch may be silent during a check, or behind the revision that the check has read.
+/// The timeout of a check that the watch is up to date. The check fails if the watch stays silent,
+/// or behind the cluster's revision, for this long.
 const CATCH_UP_MAX: Duration = Duration::from_millis(1_500);
 
 /// How often a check requests a progress notification from the watch. A server ignores that while

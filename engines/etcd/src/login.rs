@@ -18,8 +18,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// How long to wait before retrying a password that was refused. It costs the server as much as a
-/// correct one.
+/// How long to wait before retrying a password that was refused. Checking a wrong password costs
+/// the server as much CPU time as checking a correct one.
 const DENIED_LOGIN_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The pause before each probe of a server with a login in flight. Most logins take less.
@@ -73,11 +73,12 @@ impl Login {
         }
     }
 
-    /// Replaces a token that a server has refused, unless another request has done so.
+    /// Logs in again to replace a token that a server has refused, unless another request has done
+    /// so.
     ///
-    /// That server has just answered, and is probably getting the logins of all brokers, which
-    /// would slow the next server as much. So the login waits for it for up to half a session's TTL
-    /// before it tries another.
+    /// The login waits for that server for up to half a session's TTL before it tries another. The
+    /// server has just answered, so it is probably only busy with the logins of all brokers, which
+    /// would slow any other server as much.
     pub(crate) fn renew(&self, token: &Token) {
         let options = self.servers.options();
         let patience = options.timeout.min(options.session_ttl / 2);
@@ -94,8 +95,9 @@ impl Login {
         }
     }
 
-    /// Discards a token that has got no answer for as long as a login may take. Servers that were
-    /// restored from a backup do not refuse a later token, but wait to reach its Raft index.
+    /// Records that a request with `token` has timed out. Discards the token once its requests have
+    /// gone unanswered for longer than the login timeout. A server that was restored from a backup
+    /// hangs on a token from after the backup, because it waits to reach the token's Raft index.
     pub(crate) fn record_timeout(&self, token: &Token) {
         let now = BootClock.now();
         let limit = self.servers.options().timeout * TIMEOUT_FACTOR;

@@ -10,7 +10,8 @@ use crate::keys::{Keys, LEASED, REPLACED};
 use etcd_client::{Compare, CompareOp, GetOptions, KeyValue, Txn, TxnOp, TxnOpResponse};
 use std::collections::BTreeMap;
 
-/// The kinds of keys that a live session has. They are written only together with `changed`.
+/// The kinds of etcd keys that a live session has. Every transaction that writes one also updates
+/// the key `changed`.
 pub(crate) const SESSION_KINDS: [&str; 3] = ["member", "alive", "draining"];
 
 /// The ranges of keys that the cache holds. A name with a final slash is a prefix.

@@ -107,9 +107,10 @@ impl MemberKeys {
             .collect()
     }
 
-    /// Returns how many sessions should try to record an expiry before this one does. The leader is
-    /// first, because takeovers wait for it. Then come the live sessions by age, and then the
-    /// expired ones, whose processes may still run after an outage.
+    /// Returns the place of the session `own`, from 0, in the order in which processes try to
+    /// record an expired session. The leader is first, because takeovers wait for it. Then come the
+    /// live sessions by age, and then the expired ones, whose processes may still run after an
+    /// outage.
     pub(crate) fn rank(&self, own: Option<SessionToken>) -> usize {
         let Some(own) = own else {
             return self.alive.len();

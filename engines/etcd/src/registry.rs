@@ -39,15 +39,15 @@ const SESSION_END_TTLS: u32 = 6;
 /// twice as large as the one before.
 const TURN: Duration = Duration::from_millis(100);
 
-/// The longest time for which a process leaves it to others to record an expired session. With one
-/// `RECORD_POLL`, it limits how much later a takeover starts if the processes of all earlier turns
-/// are gone.
+/// The maximum time that a process waits for others to record an expired session before it does so
+/// itself. If all processes ahead of it are gone, a takeover is delayed by at most this time plus
+/// `RECORD_POLL`.
 const TURN_WAIT_MAX: Duration = Duration::from_millis(400);
 
 /// How often a listing that waits for its turn checks whether the expiry has been recorded.
 const RECORD_POLL: Duration = Duration::from_millis(50);
 
-/// The most expiries that a process records concurrently.
+/// The maximum number of expired sessions that a process records concurrently.
 const EXPIRIES_IN_FLIGHT_MAX: usize = 64;
 
 /// The registry of a cluster on etcd.
@@ -220,8 +220,9 @@ impl EtcdRegistry {
         TURN_WAIT_MAX.min(TURN * (rank + 1).ilog2())
     }
 
-    /// Attaches a key to the lease of the session that is about to be replaced. When it disappears,
-    /// all brokers know that the old process has stopped serving, as if it had not been replaced.
+    /// Attaches a marker key to the lease of the session that is about to be replaced. etcd deletes
+    /// the key when that lease expires, which tells all brokers that the old process has stopped
+    /// serving.
     async fn watch_replaced_lease(&self, broker: &BrokerId) -> Result<(), Fault> {
         let found = self
             .connection
@@ -301,8 +302,8 @@ impl EtcdRegistry {
         Ok(SessionToken::at(position))
     }
 
-    /// Records the end of a session, if it is still the last one of its broker. The cause is kept
-    /// on `record_lease`, which is granted when it is first needed.
+    /// Records the end of a session, unless its broker has a newer one. The key that stores the
+    /// cause is attached to `record_lease`, which is granted on first use.
     async fn record_session_end(
         &self,
         broker: &BrokerId,

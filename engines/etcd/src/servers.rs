@@ -15,7 +15,8 @@ use tokio::time::timeout;
 /// How long to wait for a port to refuse a connection before assuming that a server listens there.
 const PORT_CHECK_MAX: Duration = Duration::from_millis(250);
 
-/// How many attempts with different servers fit into a session's TTL.
+/// The initial timeout of an attempt is at most the session TTL divided by this number, so that
+/// several servers can be tried before a session expires.
 const ATTEMPTS_PER_TTL: u32 = 4;
 
 /// The pause after a failed attempt, in the first round through all servers.
@@ -77,7 +78,8 @@ impl Servers {
         })
     }
 
-    /// Fails at once if no server listens at its port. A request would only keep trying.
+    /// Fails if every server refuses a TCP connection. An ordinary request would keep retrying
+    /// until its timeout instead.
     pub(crate) async fn check_ports(&self) -> Result<(), Fault> {
         for host in self.hosts() {
             match timeout(PORT_CHECK_MAX, TcpStream::connect(host)).await {
@@ -88,9 +90,9 @@ impl Servers {
         Err(Fault::PortClosed)
     }
 
-    /// Returns how long to wait for one server. A session must survive a server that does not
-    /// respond, so this is a small part of its TTL. A request that timed out first would never
-    /// leave that server.
+    /// Returns how long an attempt waits for one server. Before backoff, this is a small part of
+    /// the session TTL, so that a session survives a silent server. It is also at most half of the
+    /// request timeout, which leaves time to try another server.
     pub(crate) fn attempt_timeout(&self, attempt: usize) -> Duration {
         let limit = self.options.attempt_timeout.min(self.options.timeout / 2);
         limit.min(self.options.session_ttl / ATTEMPTS_PER_TTL) * self.backoff(attempt)

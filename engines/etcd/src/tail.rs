@@ -20,7 +20,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-/// The most bytes of encoded records in the queue to the reader.
+/// The capacity of the reader's queue, in bytes of encoded records.
 const QUEUE_BYTES_MAX: u32 = 16 << 20;
 
 /// The memory that an item takes in addition to its encoded record.
@@ -38,8 +38,8 @@ const RELIST_PAUSE: Duration = Duration::from_millis(50);
 
 struct QueuedItem {
     item: TailItem,
-    /// A time up to which the reader is current once it takes this item: all records that existed
-    /// then were queued before it.
+    /// A time such that all records that existed then were queued before this item. Taking the item
+    /// advances the reader's `live_at` to it.
     current_at: Tick,
     /// The item's share of the queue's byte limit, which is freed when the item is dropped.
     _permit: OwnedSemaphorePermit,

@@ -29,7 +29,8 @@ pub(crate) struct Canceller {
     pub(crate) token: CancelToken,
     pub(crate) host: Config,
     pub(crate) tls: MakeRustlsConnect,
-    /// Limits how many cancel requests of a connector can outlive their connections.
+    /// Limits the number of cancel requests that continue in the background. All connections of a
+    /// connector share the limit.
     pub(crate) permits: Arc<Semaphore>,
 }
 
@@ -37,8 +38,9 @@ impl Canceller {
     /// Asks the server to cancel the connection's running statement. The server does not report
     /// whether it has cancelled anything.
     ///
-    /// If there is a permit, the request continues when this future is dropped. PgBouncer 1.18 to
-    /// 1.20 can crash if a client disconnects while its request is being forwarded.
+    /// The request continues in the background if this future is dropped, unless too many already
+    /// do. The reason is that PgBouncer 1.18 to 1.20 can crash if a client disconnects while its
+    /// request is being forwarded.
     pub(crate) async fn cancel(&self) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             // Waiting for requests that hang would keep the statement's locks.

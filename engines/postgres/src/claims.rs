@@ -28,14 +28,15 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
-/// The most claims in a transaction. Each takes one or two entries of the server's lock table,
-/// which all clients share and which has about 6,400 by default.
+/// The maximum number of claims in one transaction. Each takes one or two entries of the server's
+/// lock table, which all clients share and which has about 6,400 by default.
 const BATCH_MAX: usize = 128;
 
-/// The most batches in flight: other namespaces proceed while one waits for a paused owner.
+/// The maximum number of concurrent batches of claims. A second batch lets other namespaces proceed
+/// while the first waits for a paused owner.
 const IN_FLIGHT_MAX: usize = 2;
 
-/// The most connections for claims and for resolving commits whose outcome is unknown.
+/// The maximum number of connections for claims and for resolving commits whose outcome is unknown.
 const CONNECTIONS_MAX: usize = 4;
 
 /// Queues a store's claims, which record the fencing tokens of new owners, and commits them in
@@ -47,8 +48,9 @@ pub(crate) struct Claims {
     /// Guards the claims that are in no batch yet.
     queue: Mutex<VecDeque<Queued>>,
     turns: Semaphore,
-    /// Whether a call has ended with an unknown outcome. It may have timed out while starting a
-    /// long recovery from a database crash, so the next call first starts that separately.
+    /// Set when a call ends with an unknown outcome. That call might have timed out while starting
+    /// a long recovery from a database crash, so the next call first starts the recovery in a
+    /// separate statement.
     may_need_recovery: AtomicBool,
 }
 
@@ -139,7 +141,8 @@ impl Claims {
     /// Takes a connection from the pool, and first starts a recovery if one may be needed.
     ///
     /// If the cluster runs on another engine, the first claim after a database crash starts the
-    /// recovery. If that is too slow for a claim's timeout, a separate call has to start it.
+    /// recovery. That can exceed the claim's timeout, so this starts it in a separate statement
+    /// without server timeouts.
     async fn connection(&self) -> Result<Connection, Error> {
         let mut connection = self.pool.acquire().await?;
         if self.may_need_recovery.load(Ordering::Relaxed) {

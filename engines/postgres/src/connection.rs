@@ -21,7 +21,8 @@ use tokio_postgres::error::Severity;
 /// How long a rollback may take before the statement ahead of it is cancelled.
 const CANCEL_AFTER: Duration = Duration::from_millis(250);
 
-/// How long a cancellation may take to have an effect, in multiples of the wait before it.
+/// The time allowed for a cancel request to take effect, as a multiple of the delay before the
+/// request is sent.
 const CANCEL_WAITS: u32 = 4;
 
 /// How long a rollback may take if its backend cannot be terminated.
@@ -155,8 +156,9 @@ impl Connection {
             .map_err(|error| Error::of_call(address, &error))
     }
 
-    /// Ends what the application has left running. The connection counts towards the size of the
-    /// pool until the server has done so, or for at least [`ROLLBACK_MAX`] unless it breaks.
+    /// Rolls back the application's open transaction, and cancels its running statement if
+    /// necessary. The connection counts towards the size of the pool until the server has done so,
+    /// or for at least [`ROLLBACK_MAX`] unless it breaks.
     async fn roll_back(mut self, rollback: &str, has_timed_out: bool) {
         // A cancellation costs a new connection. On a slow network or a busy host, a fixed limit
         // would replace the connection after every use.

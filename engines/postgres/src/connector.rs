@@ -47,7 +47,7 @@ pub(crate) struct Connector {
     preferred: Arc<AtomicUsize>,
     /// How many connections this connector has opened.
     logins: Arc<AtomicU64>,
-    /// Held by the caller of `next_login` that makes the attempts.
+    /// Lets only one caller of `next_login` try to connect at a time.
     login_turn: Arc<tokio::sync::Mutex<()>>,
     cancel_permits: Arc<Semaphore>,
     /// The receiver of `NOTIFY` messages about the log; `None` if these connections do not
@@ -129,8 +129,8 @@ impl Connector {
         Error::refused(&self.address, kind, message)
     }
 
-    /// Awaits a call. While the server answers nobody, it looks for a new primary, whose discovery
-    /// closes the connection of the call.
+    /// Awaits `call`. If the server is silent on all connections meanwhile, looks for a new primary
+    /// in the background. Finding one closes the old connection, which ends the call.
     pub(crate) async fn watch<T>(self: &Arc<Self>, call: impl Future<Output = T>) -> T {
         let mut call = pin!(call);
         loop {

@@ -21,11 +21,11 @@ pub(crate) struct Lease {
     pub(crate) ttl: Duration,
 }
 
-/// Measures how long each lease has had its current heartbeat count.
+/// Measures how long each lease has gone without a heartbeat.
 ///
-/// An outage keeps heartbeats out too, so it must not end the sessions of live brokers. It must not
-/// reset the measurement either, or repeated failures would keep a dead session alive. So the
-/// observer's own time runs at most one step across each failed or slow call.
+/// A failed or slow query adds at most `step` to that time. Counting a whole database outage would
+/// expire live brokers, whose heartbeats cannot arrive either. Restarting the measurement instead
+/// would let repeated failures keep a dead session alive.
 #[derive(Debug)]
 pub(crate) struct Observer {
     step: Duration,

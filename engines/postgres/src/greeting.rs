@@ -9,7 +9,7 @@ use tokio_postgres::{Client, Config, Error};
 const SERVER: &str = "(extract(epoch from pg_postmaster_start_time()) * 1e6)::bigint, \
     current_setting('transaction_read_only')::boolean";
 
-/// The most keepalive probes that Linux accepts.
+/// The maximum number of TCP keepalive probes that Linux accepts.
 const PROBES_MAX: u128 = 127;
 
 /// What the first query of a connection has found out about its server and its server process.

@@ -37,7 +37,8 @@ const LOCK_WAITS_PER_TTL: u32 = 10;
 /// this number.
 const RETRIES_PER_TTL: u32 = 100;
 
-/// The part of a TTL that calls may fill. The rest allows for clock drift and jitter.
+/// The fraction of the session TTL within which calls on the heartbeat connection must be expected
+/// to finish. The rest allows for clock drift and jitter.
 const USABLE_TTL: f64 = 0.95;
 
 /// How many round trips must fit into the rest of the lease before the log may use the heartbeat
@@ -114,8 +115,9 @@ impl Heartbeats {
     }
 
     /// Returns SQL for the next heartbeat that resigns this process's leadership, if the log could
-    /// not get a turn on the connection. Otherwise returns an empty string. A heartbeat must not
-    /// wait for the lock of the log, so a later one may have to repeat it.
+    /// not get a turn on the connection. Otherwise returns an empty string. The SQL does nothing if
+    /// the log is locked, because a heartbeat must not wait, so a later heartbeat might have to try
+    /// again.
     pub(crate) fn resignation_if_starved(&self) -> String {
         if !self.is_log_starved.swap(false, Ordering::Relaxed) {
             return String::new();
@@ -177,10 +179,12 @@ impl Heartbeats {
     /// Runs a write of the log on the heartbeat connection, in such a way that a stalled disk does
     /// not end the session.
     ///
-    /// A stalled commit holds the lock of `head`, so later writes fail there and let the heartbeats
-    /// pass. If this is the commit that stalls, it also holds the lock that an expiry needs. No
-    /// expiry then queues behind it, which would be ahead of the next heartbeat. The write also
-    /// changes the heartbeat count, so that the others measure a new TTL from the end of the stall.
+    /// If another commit has stalled, it holds the lock of the table `head`. This write then times
+    /// out on that lock, which frees the connection for heartbeats.
+    ///
+    /// If this write's own commit stalls, it holds the advisory lock that is needed to expire
+    /// sessions, so no expiry can queue ahead of the next heartbeat. The write also counts as a
+    /// heartbeat, so other brokers wait for a full TTL from the end of the stall.
     pub(crate) async fn write_for_log(&self, statements: &str) -> Result<Vec<Row>, Error> {
         let schema = &self.pool.address().schema;
         let limit = (self.ttl / LOCK_WAITS_PER_TTL)

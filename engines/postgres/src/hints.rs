@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_postgres::{Client, Config};
 
-/// The gap between records from which a log counts as quiet, so that writers notify its readers.
-/// Readers of a busier one poll often enough.
+/// The minimum time between two records for the log to count as quiet. Writers notify the readers
+/// of a quiet log. Readers of a busier log poll often enough without that.
 const QUIET: Duration = Duration::from_millis(40);
 
 /// The maximum number of notifications that all brokers together send after a quiet period: enough
@@ -56,10 +56,10 @@ impl Burst {
     /// Records that the log has grown, and resets the count of notifications if it was quiet
     /// before.
     ///
-    /// The time since the last change is shared by all new records. Otherwise a slow poll would
-    /// make a busy log seem quiet, and its notifications would slow the server down further. The
-    /// jump of positions after a restart counts as records too, which can cost one handover its
-    /// hints.
+    /// The time since the last change is divided by the number of new `records`. Otherwise a slow
+    /// poll would make a busy log seem quiet, and its notifications would slow the server down
+    /// further. The jump of positions after a restart counts as records too, so one handover can go
+    /// without notifications.
     fn note_change(&mut self, now: Tick, records: u64) {
         if now.since(self.changed_at).div_duration_f64(QUIET) >= records as f64 {
             self.notifications = 0;
@@ -147,8 +147,9 @@ impl Hints {
         }
     }
 
-    /// Waits until a notification is due, and returns its statements. They share the connection of
-    /// the heartbeats, so they give up soon if a commit of the application holds the lock.
+    /// Waits until a notification is due, and returns the SQL that sends it. The SQL runs on the
+    /// heartbeat connection, so it waits only 50 ms for the server's `NOTIFY` lock, which a commit
+    /// of the application can hold.
     pub(crate) async fn next_notification(&self) -> String {
         self.is_due.notified().await;
         self.count_notification();

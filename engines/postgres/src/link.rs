@@ -27,7 +27,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-/// The most writes in flight: an append, a change of membership, a snapshot and its cleanup.
+/// The maximum number of concurrent writes: one each for an append, a change of membership, a
+/// snapshot and its cleanup.
 const WRITES_MAX: usize = 4;
 
 const CONNECT: &str = "open a connection for the log, which now shares that of the heartbeats";
@@ -121,8 +122,9 @@ impl Database {
         &self.address().schema
     }
 
-    /// Runs statements in one transaction, and returns the rows of the last query. Deals with a
-    /// restart, failover or restore of the server first, unless it only reads.
+    /// Runs statements in one transaction, and returns the rows of the last query. If the server
+    /// has restarted, failed over or been restored, calls the SQL function `resume` and retries
+    /// once. A read-only client skips that step.
     pub(crate) async fn run(&self, lane: Lane, statements: &str) -> Result<Vec<Row>, Error> {
         let _turn = match lane {
             Lane::Heartbeat => None,

@@ -28,9 +28,9 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Returns the query for the member list, whose columns are the hash of a row and those of the
-    /// view. To update a `known` list, it has one row instead: the digest, the last digits of the
-    /// counts, and their sum.
+    /// Returns the query for the member list. Without `known`, it selects each row of the view
+    /// `members` with its hash. With `known`, it selects one summary row: the sum of the hashes,
+    /// the last digit of each heartbeat count, and the sum of the counts.
     ///
     /// A single query that chose between the two would cost the server more than either.
     pub(crate) fn query(schema: &str, only_reads: bool, known: Option<&Self>) -> String {

@@ -16,11 +16,11 @@ use deedbook::pending::{self, Completer, Pending};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-/// The most appends that wait for the next batch.
+/// The maximum number of queued appends. Further ones are refused as busy.
 const PENDING_MAX: usize = 10_000;
 
-/// The most entries of a batch. Its answer must fit into the server's send buffer, or a paused
-/// client could keep the log locked.
+/// The maximum number of entries in a batch. The response to a batch must fit into the server's
+/// send buffer, or a paused client could keep the log locked.
 const BATCH_MAX: usize = 128;
 
 /// A batch of appends takes no more entries once its SQL has this many bytes.

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::sync::{OnceCell, watch};
 
-/// A marker for commits whose outcome is unknown. The cell is set once all those from before its
-/// creation have definitely committed or rolled back.
+/// A marker for commits whose outcome is unknown. The cell is set once all such commits from before
+/// its creation have definitely committed or rolled back.
 type Doubt = Arc<OnceCell<()>>;
 
 /// Guards the state of this process's newest ownership of each bundle. Older ones need no state,

@@ -32,7 +32,8 @@ const OVERTAKEN: &str = "the bundle was released while all connections were in u
 pub(crate) struct Pool {
     pub(crate) connector: Arc<Connector>,
     pub(crate) queue: Arc<Queue>,
-    /// Serves the admitted callers in order, when fewer connections are open than the pool allows.
+    /// Makes the callers that the queue has admitted take connections one at a time, in order. This
+    /// matters while they wait for new connections to open.
     checkout: Mutex<()>,
     pub(crate) supply: Arc<Supply>,
 }
@@ -67,11 +68,11 @@ impl Pool {
             .await
     }
 
-    /// Waits for a connection for the application, which may keep connections for any time.
+    /// Waits for a connection for the application, which can then hold it indefinitely.
     ///
-    /// The wait times out only if no connection is returned to the pool, so that a burst can be
-    /// worked off. New requests are refused while the oldest one has waited for longer than the
-    /// timeout.
+    /// The timeout restarts whenever a connection is returned to the pool, so that all callers of a
+    /// burst are served. New requests are refused while the oldest one has waited for longer than
+    /// the timeout.
     pub(crate) async fn lend<T>(
         self: &Arc<Self>,
         caller: &Caller<'_, T>,

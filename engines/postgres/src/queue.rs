@@ -51,14 +51,15 @@ pub(crate) enum Priority {
 /// Admits a limited number of callers at a time to a connection pool. A caller is *guarded* if it
 /// begins a fenced transaction for a bundle.
 ///
-/// A free place goes to the priority that holds the fewest, so a backlog of hooks cannot starve
-/// requests, nor the reverse. Within a priority, guarded and unguarded callers take turns, so that
-/// a backlog of reads does not delay writes. Otherwise callers are admitted in order of arrival.
+/// A free connection goes to the priority that holds the fewest connections, so a backlog of hooks
+/// cannot starve requests, nor the reverse. Within a priority, guarded and unguarded callers take
+/// turns, so that a backlog of reads does not delay writes. Otherwise callers are admitted in order
+/// of arrival.
 ///
 /// A priority whose oldest caller has waited for the timeout is overloaded, and yields to releases.
 /// Its answers are late either way, whereas a flush that misses the deadline of `close` loses
-/// writes. Once no bundle is served, requests that cannot belong to one yield too, except for one
-/// place.
+/// writes. Once no bundle is served, requests that were queued after the last flush yield too, but
+/// keep one connection.
 pub(crate) struct Queue {
     size: usize,
     /// Guards the waiting and the admitted callers. Never held during a call.
@@ -77,8 +78,8 @@ struct State {
     /// The ownerships whose flush is still to come: requests can still use them, and their
     /// `release` hook has not yet queued for a connection.
     expected_flushes: BTreeSet<(Fence, BundleId)>,
-    /// The ticket number of the expected flush that joined last, or 0. `None` until an ownership
-    /// ends.
+    /// The ticket number of the last expected flush that has joined the queue. It is 0 if
+    /// ownerships have ended only without a flush, and `None` if none has ended.
     last_flush: Option<u64>,
 }
 
@@ -91,7 +92,8 @@ struct Share {
     unguarded: BTreeSet<u64>,
     /// The value of `State::turns` when a caller of this priority was last admitted.
     last_turn: u64,
-    /// Whether the caller that was admitted last was guarded. `None` if it left nobody waiting.
+    /// Whether the last admitted caller wanted a fenced transaction, so that the other kind of
+    /// caller goes next. `None` if no other caller was waiting then.
     was_guarded: Option<bool>,
 }
 
@@ -113,9 +115,9 @@ pub(crate) struct Ticket {
     number: u64,
 }
 
-/// Makes the queue count a bundle as served. It is dropped once the ownership has ended and no
-/// request holds it, because the flush in `release` may come much later, as under `hooks_max`, or
-/// have no guard.
+/// A handle that makes the queue count a bundle as served. It is dropped once the ownership has
+/// ended and no request uses it. The queue cannot rely on seeing the flush in `release`, which
+/// `hooks_max` can delay, and which need not use a fenced transaction.
 pub(crate) struct ExpectedFlush {
     queue: Arc<Queue>,
     guard: (Fence, BundleId),
@@ -137,7 +139,8 @@ impl Queue {
         self.state.lock().admitted()
     }
 
-    /// Counts an ownership as served, until its `release` joins or the result is dropped.
+    /// Counts an ownership as served, until its `release` hook queues for a connection or the
+    /// returned handle is dropped.
     pub(crate) fn expect_flush(self: &Arc<Self>, guard: (Fence, BundleId)) -> ExpectedFlush {
         self.state.lock().expected_flushes.insert(guard.clone());
         let queue = Arc::clone(self);
@@ -153,8 +156,8 @@ impl Queue {
     }
 
     /// Waits until the queued transactions of an ownership are admitted, or the oldest has waited
-    /// for `age_max`. They may hold acknowledged writes, so only a lasting backlog is refused for a
-    /// flush.
+    /// for `age_max`. A flush calls this before it overtakes them, because they can hold
+    /// acknowledged writes.
     pub(crate) async fn wait_for_backlog(&self, guard: &(Fence, BundleId), age_max: Duration) {
         while let Some((since, has_left)) = self.watch_backlog(guard) {
             let left = age_max.saturating_sub(BootClock.now().since(since));
@@ -235,7 +238,8 @@ impl State {
             && self.follows_all_flushes(share)
     }
 
-    /// Whether no bundle is served, and no waiter can be a request that has outlasted its grace.
+    /// Returns whether no bundle is served any more, and all waiters in `share` were queued after
+    /// the last flush. None of them can then be a request that has outlasted `request_grace`.
     fn follows_all_flushes(&self, share: &Share) -> bool {
         let mut oldest = share.oldest(true).into_iter().chain(share.oldest(false));
         self.expected_flushes.is_empty()

@@ -61,16 +61,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The maximum number of closed connections that are remembered.
 const CLOSED_MAX: usize = 256;
 
-/// The name under which a sweep lists the statements of its role that have run for over a second.
-/// Only clients count: a replication stream is active for as long as it exists.
+/// The marker that the reaper's query returns if any statement of this database role has run for
+/// over a second. Replication streams do not count, because they are always active.
 const SLOW: &str = "slow";
 
 /// A server process (backend) whose connection has been given up, and which may still hold locks.
 pub(crate) struct Orphan {
     pub(crate) backend: Backend,
-    /// Whether the backend may be terminated while it works. Otherwise it must be waiting for its
-    /// client: a recovery has to finish, and a commit of the log must not be visible before a
-    /// standby has it.
+    /// Whether the backend may be terminated while it runs a statement. If `false`, it is
+    /// terminated only while it waits for its client, because a recovery has to finish, and a
+    /// commit of the log must not be visible before a standby has it.
     pub(crate) may_interrupt: bool,
     /// Whether the backend may be running a statement that cannot be identified, as behind a
     /// pooler. It then counts as gone only once this role has no slow statement running.
@@ -97,12 +97,12 @@ impl Drop for Place {
 /// are released.
 #[derive(Default)]
 pub(crate) struct Reaper {
-    /// The queue of the backends that the background task should terminate. Each orphan has cost a
-    /// login, so the queue cannot grow during an outage.
+    /// The queue of the backends that the background task should terminate. It needs no bound,
+    /// because each entry comes from a successful login, and none succeeds during an outage.
     queue: OnceLock<UnboundedSender<Orphan>>,
-    /// Guards the backends of the connections that were closed last. No close is ever confirmed,
-    /// and a TCP proxy answers the server's probes. So each sweep also ends those that are still
-    /// idle.
+    /// Guards the backends of recently closed connections, which the reaper also terminates if they
+    /// are still idle. The server can miss a close, and a TCP proxy would keep answering its
+    /// keepalive probes.
     closed: Mutex<VecDeque<Backend>>,
 }
 

@@ -17,7 +17,7 @@ const VERSION: (u64, u64) = (4, 1);
 /// out.
 const REQUIRED_VERSION_MAX: u64 = 3;
 
-/// How often to try an upgrade that does not get its locks in time.
+/// The maximum number of attempts at a schema upgrade that times out waiting for its locks.
 const UPGRADE_ATTEMPTS: usize = 3;
 
 /// The SQL that creates and upgrades the tables and functions, written for the default schema

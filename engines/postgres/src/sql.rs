@@ -69,8 +69,8 @@ pub(crate) fn call_settings(timeout: Duration) -> String {
     )
 }
 
-/// Returns an expression that tries to take the lock without which no transaction expires sessions.
-/// Brokers of all releases must use the same key.
+/// Returns an SQL expression that tries to take the advisory lock that a transaction needs in order
+/// to expire sessions. Brokers of all releases must use the same key.
 pub(crate) fn try_lock_expiry(schema: &str) -> String {
     format!("pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))")
 }

@@ -141,8 +141,9 @@ impl Supply {
         }
     }
 
-    /// Adds a connection, for a caller that then closes its own. Another pool's login is not
-    /// enough, because it may have taken the server's last slot.
+    /// Opens a new idle connection, retrying until that succeeds, so that the caller can close its
+    /// own. A successful login of another pool would not prove that this is possible, because it
+    /// might have taken the server's last slot.
     pub(crate) async fn open_replacement(&self) {
         loop {
             if let Ok(open) = self.connector.connect().await {
@@ -213,8 +214,8 @@ impl Supply {
         (failed_at > time).then_some(error)
     }
 
-    /// Whether a connection may be reused. Except for heartbeats, it may not after a sign of a
-    /// switchover, or after a statement on it was cancelled.
+    /// Returns whether a connection may be reused: there has been no sign of a switchover, and none
+    /// of its statements was cancelled. The heartbeat connection may always be reused.
     fn trusts(&self, open: &Open) -> bool {
         self.purpose == Purpose::Heartbeats || open.is_current(&self.connector.primary)
     }
@@ -235,8 +236,9 @@ impl Supply {
         }
     }
 
-    /// Closes the idle connections that are old or suspect. The last one stays until it has a
-    /// replacement, because the server may refuse that, and those in use may be broken.
+    /// Closes the idle connections that are unreliable, or have been unused for too long. Keeps one
+    /// if no other is idle, because the server might refuse new connections, and those in use might
+    /// be broken.
     pub(crate) fn close_unfit(&self) {
         let now = BootClock.now();
         let mut state = self.state.lock();

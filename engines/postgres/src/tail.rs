@@ -20,8 +20,9 @@ use tokio::time::{sleep, timeout};
 /// The time between two polls of an idle log.
 const IDLE_INTERVAL: Duration = Duration::from_millis(140);
 
-/// The next poll is delayed by this much for each change of the last page, up to a limit. A broker
-/// applies the page meanwhile, and the records that arrive share one poll.
+/// The delay of the next poll for each bundle change that the last poll returned, up to `PAUSE_MAX`
+/// in total. The broker applies those changes meanwhile, and the next poll fetches more records at
+/// once.
 const PAUSE_PER_CHANGE: Duration = Duration::from_micros(10);
 const PAUSE_MAX: Duration = Duration::from_millis(8);
 
@@ -238,9 +239,9 @@ fn poll_interval(
     interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
 }
 
-/// Reads a page after `interval`, or as soon as there is activity beyond `known`. `end` is the end
-/// of the log according to the last page. It lies beyond `from` if the server has lost the batch at
-/// `from`.
+/// Reads a page of records at `from`, after waiting for `interval` or for a write or notification
+/// that is newer than `known`. `end` is the end of the log according to the last page. It lies
+/// beyond `from` if the server has lost the batch at `from`.
 async fn poll(
     database: Arc<Database>,
     (from, end): (Position, Option<Position>),

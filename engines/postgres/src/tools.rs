@@ -22,8 +22,9 @@ impl PostgresCluster {
         Ok(is_unused.then(|| exclusive::member_log(self.log(), write)))
     }
 
-    /// Waits one TTL if sessions look dead, so that the next list of members can end them. Only an
-    /// observer ends a session, and a cluster without a live broker has none.
+    /// Waits one TTL if any session is overdue by the server's clock, so that the next listing of
+    /// the members can expire it. A session expires only after a process has watched it for a TTL,
+    /// and there might be no live broker to do that.
     #[doc(hidden)]
     pub fn wait_for_overdue_sessions(&self) -> Result<(), Error> {
         if let Some(ttl) = self.registry.list()?.overdue {
@@ -32,8 +33,8 @@ impl PostgresCluster {
         Ok(())
     }
 
-    /// Whether the cluster recovers from a crash, failover or restore, or will when a broker
-    /// connects.
+    /// Returns whether the cluster is recovering from a database crash, failover or restore, or
+    /// will start to when a broker connects.
     #[doc(hidden)]
     pub fn is_recovering(&self) -> Result<bool, Error> {
         let schema = self.log.link.database.schema();
@@ -74,11 +75,11 @@ pub enum ReadOnly {
     Setting,
 }
 
-/// Returns why brokers cannot write, or `None` if the catalog shows this role no reason.
+/// Returns why brokers cannot write, or `None` if the catalog views that this role can read show no
+/// reason.
 ///
-/// A reader may use a standby of a healthy primary, or have a role that is itself read-only.
-/// Neither counts. Nor does a default that some role overrides, because that role may be the
-/// brokers'.
+/// Conditions that might affect only this connection are ignored: a standby of a healthy primary, a
+/// read-only role, and a read-only default that some role overrides.
 pub fn read_only(cluster: &PostgresCluster) -> Result<Option<ReadOnly>, Error> {
     // `sync_state` is null for a role that may not see it. `pg_settings` has a database's setting
     // as it was when this connection was opened.

@@ -51,7 +51,8 @@ pub enum Error {
 // The text below states this limit.
 const _: () = assert!(crate::state::PARTS_MAX == 65_536);
 
-/// Restates the limit on cuts for the caller, who has asked for a number of bundles.
+/// Returns advice to append to the error for too many cuts, which restates the limit as a number of
+/// bundles. It is empty for other lists.
 fn limit_in_bundles(what: &str) -> &'static str {
     match what {
         "cuts" => ", so ask for at most 65,536 bundles",

@@ -106,7 +106,8 @@ pub struct Copying {
 struct Plan {
     listing: Listing,
     files: Vec<PlannedFile>,
-    /// The copy must reach this position.
+    /// The end of the source log when its files were listed. A copy that ends earlier is
+    /// incomplete.
     end_min: Position,
     log: LogId,
 }

@@ -9,7 +9,8 @@ use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-/// How often a segment may vanish between listing and opening before this counts as an error.
+/// The maximum number of attempts to open the next segment, which a trim can remove after it was
+/// listed.
 const ATTEMPTS_MAX: usize = 8;
 
 /// Reads all payloads from a position on.

@@ -227,13 +227,13 @@ impl LastSegment {
         self.cut.as_ref()
     }
 
-    /// Fails if the file was truncated, which no crash does: its size is durable before its frames
-    /// are written. The first frame proves nothing, because releases up to 0.10.0 enlarge a segment
-    /// for it without a sync.
+    /// Fails if the segment file ends inside a frame. A crash cannot cause that, because the file's
+    /// size is synced before frames are written. The first frame is exempt, because releases up to
+    /// 0.10.0 enlarge a segment for it without a sync.
     ///
-    /// Call it before the end of the segment is overwritten or left out of a copy. The log would
-    /// then look intact, and issue the lost positions again. Readers skip it, so that a truncated
-    /// backup can be restored.
+    /// Call this before the end of the segment is overwritten or left out of a copy. Afterwards the
+    /// log would look intact, and would issue the lost positions again. Readers skip this check, so
+    /// that a truncated backup can be restored.
     pub(super) fn check_length(&self) -> Result<(), ReadError> {
         if self.ends_inside_frame && self.next() > self.reader.first() {
             return Err(self.reader.damaged(TRUNCATED));

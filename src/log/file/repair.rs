@@ -167,11 +167,12 @@ impl Salvage {
         Ok(self.ready.pop_front())
     }
 
-    /// A position above every position that the log can have used. After damage this adds the size
-    /// of the last segment in bytes, because each record takes more than one byte.
+    /// Returns a position above all that the log could have used. After damage, it assumes one
+    /// record for each byte of the last segment, which is more than can fit.
     ///
-    /// That assumes that the last segment was neither removed nor truncated. If it may have been,
-    /// continue at the time in microseconds, unless this position is higher.
+    /// The result is valid only if the last segment was neither removed nor truncated. If you
+    /// cannot rule that out, use the Unix time in microseconds or this position, whichever is
+    /// higher.
     ///
     /// # Errors
     ///

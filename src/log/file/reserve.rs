@@ -44,8 +44,8 @@ impl Reserve {
     }
 
     /// Returns whether the next snapshot no longer fits on the volume, even with the `unused` bytes
-    /// that a compaction frees by ending the current segment. Returns `false` if even the margin is
-    /// not free.
+    /// that a compaction frees by ending the current segment. Returns `false` if less than `margin`
+    /// is free: other programs have then filled the volume, so refusing entries would not help.
     pub(super) fn is_outgrown(&self, unused: u64) -> bool {
         let missing = self.next_snapshot_bytes().saturating_sub(unused);
         // Less than the margin is free only if other programs fill the volume. Refusing entries
@@ -77,8 +77,8 @@ impl Reserve {
         self.is_reached.load(Ordering::Relaxed)
     }
 
-    /// Records that entries were refused for lack of space. If other programs have taken the
-    /// reserve too, a compaction would only fail.
+    /// Records that entries were refused for lack of space, so that a compaction is requested. None
+    /// is requested if other programs have used up the reserved space, because it would fail.
     pub(super) fn record_refusal(&self) {
         self.is_reached
             .store(self.has_free_margin(), Ordering::Relaxed);

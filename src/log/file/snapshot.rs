@@ -210,8 +210,8 @@ impl SnapshotWriter {
         self.append(&[&self.cursor.footer()])
     }
 
-    /// Makes all bytes durable. If this fails the snapshot is lost: another sync would prove
-    /// nothing.
+    /// Syncs the snapshot file. After a failure the snapshot must be discarded, because a second
+    /// sync could report success although data was lost.
     pub(super) fn sync(&mut self) -> Result<(), SnapshotError> {
         Ok(self.file.sync()?)
     }

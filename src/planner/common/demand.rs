@@ -7,9 +7,9 @@ use crate::planner::{Amount, KeepReason, Measure, Traffic};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
     pub(crate) measure: Measure,
-    /// The least traffic that is worth a move, in messages or bytes per second.
+    /// The minimum traffic that is worth a move, in messages or bytes per second.
     pub(crate) minimum: f64,
-    /// The most traffic that the broker may shed, in messages or bytes per second.
+    /// The maximum traffic that the broker may shed, in messages or bytes per second.
     pub(crate) amount: f64,
     /// Whether a somewhat larger bundle may move if none within the amount can.
     pub(crate) may_overshoot: bool,

@@ -1,8 +1,8 @@
 //! The safety rules for every plan of a safe mode.
 //!
-//! A bundle moves only if its load is known and usable, no rule keeps it, its destination may have
-//! it, both brokers are better off afterwards, and the gain is worth a move. Each accepted move
-//! counts for the checks after it.
+//! A bundle moves only if its load is known and usable, no rule keeps it, its destination is
+//! allowed to own it, both brokers are better off afterwards, and the gain is worth a move. Each
+//! accepted move counts for the checks after it.
 
 use super::idle_spread::IdleSpread;
 use super::legality::{Legality, ProposedMove};
@@ -168,8 +168,9 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Returns the traffic of the smallest movable bundle that exceeds an amount only moderately.
-    /// If nothing within the amount can move, that bundle still makes two brokers more even.
+    /// Returns the traffic of the smallest movable bundle that exceeds `amount` by a factor of at
+    /// most `OVERSHOOT_MAX`. If no smaller bundle can move, that one still makes two brokers more
+    /// even.
     pub(crate) fn next_larger(
         &self,
         broker: &'a BrokerLoad,

@@ -7,13 +7,13 @@ use super::model::{Activity, Amounts, Dimension, Report};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::KeepReason;
 
-/// A broker may shed its idle bundles while their load is at least this share of its headroom. So
-/// the nearer it is to its limit, the smaller the relief for which they move.
+/// A broker may shed its idle bundles if their total load is at least this fraction of its spare
+/// capacity. So they move more readily the closer the broker is to its limit.
 const RELIEF_MIN: f64 = 0.25;
 
-/// A broker may shed its idle bundles while they have at least this share of the average broker's
-/// load. Evenly spread, they have a fifth at most, but constraints can keep all of them on a few
-/// brokers.
+/// A broker may shed its idle bundles if their total load is at least this fraction of the average
+/// broker's load. With idle bundles spread evenly the fraction is at most 0.2, but constraints can
+/// concentrate them on a few brokers.
 const LOAD_MIN: f64 = 0.5;
 
 /// Where the idle bundles are, after the moves so far.

@@ -24,8 +24,8 @@ use std::collections::BTreeSet;
 const DESTINATIONS_TRIED: usize = 8;
 
 /// The maximum number of destinations considered for the bundles of one broker.
-/// [`CHECKS_MAX_OF_ALL`] limits the whole round. The limits are reached only where few brokers are
-/// allowed to own a bundle although most would gain by it.
+/// [`CHECKS_MAX_OF_ALL`] limits the whole round. The limits are reached only if most brokers would
+/// be good destinations, but the constraints exclude them.
 const CHECKS_MAX: u32 = 20_000;
 const CHECKS_MAX_OF_ALL: u32 = 4_000_000;
 

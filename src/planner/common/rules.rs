@@ -16,7 +16,8 @@ pub(crate) struct Rules<'a> {
     group_of: BTreeMap<&'a Namespace, &'a str>,
 }
 
-/// The numbers on one broker that the constraints `topics_max` and `anti_affinity` need.
+/// A broker's numbers of topics and of bundles in anti-affinity groups, for checking `topics_max`
+/// and `anti_affinity`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BrokerCounts {
     pub(crate) topics: u64,
@@ -132,7 +133,8 @@ impl<'a> Rules<'a> {
         self.constraints.topics_max.is_some() || self.has_group(namespace)
     }
 
-    /// Counts the bundles of a broker, as far as the constraints need it.
+    /// Counts a broker's topics and anti-affinity bundles. Skips namespaces to which neither
+    /// constraint applies.
     pub(crate) fn count(&self, load: Option<&BrokerLoad>) -> BrokerCounts {
         let mut counts = BrokerCounts::default();
         let bundles = load.into_iter().flat_map(|load| &load.bundles);

@@ -37,7 +37,7 @@ pub(crate) struct Uncertainty {
     /// being filled, this is the share that it lacked at the start.
     pub(crate) shortfall: f64,
     /// How much larger this broker's average bundle is than a typical one in the cluster, as a
-    /// fraction of the former. It is 0 if the average bundle is not larger.
+    /// fraction of this broker's average bundle. It is 0 if the average bundle is not larger.
     pub(crate) oversize: f64,
 }
 

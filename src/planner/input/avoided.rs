@@ -24,12 +24,12 @@ pub struct Avoided {
 /// one look the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
-    /// The broker may only be slower than the others. Plans assume that it will accept its offers.
+    /// The broker might just be slow rather than hung. Plans assume that it will accept its offers.
     Recent,
     /// The broker is presumed to hang in `prepare`.
     Long,
-    /// The broker is presumed hung, but no `prepare` has succeeded yet, so all brokers may be this
-    /// slow.
+    /// The broker is presumed hung. However, no broker has completed a `prepare` yet, so this delay
+    /// could be normal.
     Unmeasured,
 }
 

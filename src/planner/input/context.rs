@@ -37,8 +37,8 @@ pub struct Context {
     #[doc(hidden)]
     pub noise: f64,
     /// Whether a move may raise the sum of the squared scores if it narrows the gap between its two
-    /// brokers. That sum is lowest where large machines are hotter than small ones, so a leader
-    /// allows this. Other callers are promised that the sum falls.
+    /// brokers. A leader sets this, because minimizing that sum would leave large machines hotter
+    /// than small ones. If it is `false`, moves must lower the sum.
     #[doc(hidden)]
     pub equalizes_scores: bool,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.

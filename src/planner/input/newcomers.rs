@@ -4,7 +4,8 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use std::collections::BTreeMap;
 
-/// The brokers that have joined since some bundles last moved, and those bundles.
+/// Tracks which bundles may move despite their cool-down, because the destination joined after
+/// their last move.
 ///
 /// The cool-down keeps a strategy from revising a decision too soon. But no decision could consider
 /// a broker that joined after it. Without this exception, the first brokers that an autoscaler adds
@@ -16,8 +17,8 @@ pub(crate) struct Newcomers {
 }
 
 impl Newcomers {
-    /// Creates the exception from the times at which brokers joined. `cooling_down` lists the
-    /// bundles that could move but for their cool-down, each with the time of its last move.
+    /// Finds the bundles that last moved before some broker joined. `cooling_down` lists the
+    /// bundles that only their cool-down keeps in place, each with the time of its last move.
     pub(crate) fn new<'a>(
         joined_at: BTreeMap<BrokerId, Tick>,
         cooling_down: impl Iterator<Item = (&'a BundleId, Tick)>,

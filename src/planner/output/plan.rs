@@ -10,8 +10,9 @@ use std::fmt;
 /// The result of one round: the moves, and the reason for every decision.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
-    /// The moves, in the order in which to carry them out: for each pair of brokers the biggest
-    /// bundle first, then the bundles that the colder broker of a pair may not have.
+    /// The moves, in the order in which to carry them out. For each pair of brokers, the biggest
+    /// bundle comes first. Bundles that were diverted to a third broker, because the colder one is
+    /// not allowed to own them, come after all pairs.
     pub moves: Vec<Move>,
     /// Bundles that should leave their broker, in the order chosen; placement picks the
     /// destinations. Used by strategies that choose none.

@@ -93,8 +93,9 @@ pub enum NoSplitReason {
     #[doc(alias = "InvalidTraffic")]
     #[error("its reported traffic is invalid")]
     UnsoundTraffic,
-    /// The bundle's report counts fewer than two [`topics`](crate::planner::BundleLoad::topics), as
-    /// it does by default, or all of them have one key.
+    /// No cut can divide the bundle's load: its report counts fewer than two
+    /// [`topics`](crate::planner::BundleLoad::topics), or all its topics have the same key. The
+    /// count is 0 unless the broker sets it.
     #[error("its report has no count of topics, or all its topics have one key")]
     OneTopic,
     /// The bundle is already being split, or overlaps a bundle that is.

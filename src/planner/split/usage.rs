@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 /// A bundle above this many points is too big in any cluster.
 const POINTS_MAX: f64 = 100.0 * METRIC_SHARE_MAX;
 
-/// A bundle up to this many points stays whole even if it exceeds a broker's share. It is twice
-/// what a merge can produce, so that splits and merges do not undo each other.
+/// A bundle of up to this many points is never split for its resource usage, even if it exceeds a
+/// broker's fair share. The value is twice the largest result of a merge, so that splits and merges
+/// do not undo each other.
 const POINTS_MIN: f64 = POINTS_MAX / 2.0;
 
 /// Returns the bundles that alone use more of a resource than even the largest broker's fair share.
@@ -53,8 +54,8 @@ pub(super) fn oversized(
 }
 
 /// Returns the score above which a single bundle is too big: the cluster's average utilization,
-/// clamped to between [`POINTS_MIN`] and [`POINTS_MAX`]. A single report, as an owner has, says
-/// nothing about that average, so the result is then the maximum.
+/// clamped to between [`POINTS_MIN`] and [`POINTS_MAX`]. With only one report, as when an owner
+/// plans its own splits, the average is unknown, so this returns the maximum.
 fn points_max(reports: &[Report<'_>], dimension: &Dimension) -> f64 {
     if reports.len() < 2 {
         return POINTS_MAX;

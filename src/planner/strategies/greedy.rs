@@ -138,8 +138,9 @@ impl Shedder for GreedyShedder {
     }
 }
 
-/// Returns the best move of the hottest broker that has one. `stuck` has the sources and
-/// destinations without a move; later moves only make those destinations hotter.
+/// Returns the best move of the hottest broker that has one. `stuck` collects the pairs of source
+/// and destination for which no move was found. They are not tried again, because later moves only
+/// make those destinations hotter.
 fn next<'a>(
     model: &mut Model<'a>,
     config: &Config,

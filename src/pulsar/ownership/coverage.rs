@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 /// How the bundles of a namespace cover its key space.
 ///
 /// A deleted bundle covers nothing, and neither does a free one whose keys belong to another
-/// bundle: it is left over from a namespace that was deleted and created again. During a split,
-/// parent and children do not overlap.
+/// bundle: it is left over from a namespace that was deleted and created again. During a split, the
+/// parent and its children are not reported as overlapping.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// The pairs of bundles whose key ranges overlap.

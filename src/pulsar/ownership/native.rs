@@ -93,8 +93,9 @@ pub(super) fn judge(
     Ok(())
 }
 
-/// Whether `kept` to `next` is a transition that Apache Pulsar lacks, and an export forces: a split
-/// that is given up, a part of a merge, or a bundle that a merge or a split brings back.
+/// Returns whether the transition from `kept` to `next` exists only in deedbook, and so is exported
+/// as a forced record. Such a transition cancels a split, deletes a bundle in a merge, or recreates
+/// a deleted bundle in a merge or split.
 fn is_deedbook_only_transition(
     kept: &PulsarRecord,
     next: &PulsarRecord,
@@ -161,8 +162,8 @@ fn check_version(kept: &PulsarRecord, next: &PulsarRecord) -> Result<(), Violati
     }
 }
 
-/// Returns the broker that the transition needs as author; if any is allowed, one that the records
-/// name.
+/// Returns an author that is allowed to make the transition, because Pulsar's records name none. If
+/// the rule requires no particular broker, picks one from the two records.
 fn author(by: By, before: &Record, after: &Record) -> Option<Holder> {
     let holder = || before.holder().cloned();
     let destination = |record: &Record| {

@@ -13,7 +13,8 @@ use std::time::Duration;
 /// The maximum number of brokers in a cluster.
 pub const BROKERS_MAX: usize = 10_000;
 
-/// The most bundles whose load is kept while the load of a cluster is read.
+/// The maximum number of bundles in all load reports of a cluster together. Input with more is
+/// refused.
 #[doc(hidden)]
 pub const CLUSTER_BUNDLES_MAX: usize = 1_000_000;
 

@@ -63,8 +63,8 @@ struct Published {
     load: Option<RawReport>,
     bundles: Option<Bundles>,
     last: Option<LoadTopic>,
-    /// The broker's messages per second: from its own load, or from that of its bundles while it
-    /// has published none.
+    /// The messages per second that the broker has published as its total, or the sum over its
+    /// bundles if it has published no total.
     message_rate: f64,
 }
 
@@ -121,9 +121,9 @@ impl LoadTopics {
         Ok(())
     }
 
-    /// Reads a message without content, of the same topic as the broker's previous message. It
-    /// withdraws what the broker published there, as brokers do after a transfer and before they
-    /// leave.
+    /// Handles an empty message (a tombstone) of the broker `key`, by removing what that broker has
+    /// published on the topic of its previous message. Brokers send such messages after a transfer
+    /// and before they leave.
     ///
     /// # Errors
     ///

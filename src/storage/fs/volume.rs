@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 /// those that only metadata can use.
 const BTRFS_MAGIC: u32 = 0x9123_683e;
 
-/// The most blocks that ext4 counts as free but keeps for its own use.
+/// The maximum number of blocks that ext4 counts as free but keeps for its own use.
 const INTERNAL_BLOCKS_MAX: u64 = 4096;
 
 /// Whether user 0 is the machine's root. In a user namespace, it is usually mapped to another user.

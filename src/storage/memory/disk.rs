@@ -13,8 +13,8 @@ const OLD_VERSIONS_MAX: usize = 8;
 /// An unsynced change. A crash may or may not keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced<'a> {
-    /// New bytes in one sector of a file, as they were after one of the writes. Each write is a
-    /// separate change, the oldest first. The last one that is kept counts.
+    /// The content of one sector after an unsynced write. A crash considers each write to the
+    /// sector separately, the oldest first, and leaves the content of the last one that is kept.
     Sector {
         /// The name with which the file was created.
         file: &'a str,

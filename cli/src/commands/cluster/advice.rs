@@ -8,15 +8,17 @@ use deedbook::ids::Namespace;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long a bundle may be in flight, in seconds, before that is a problem. A release or a split
-/// waits for a hook of its owner, whereas an assignment goes to another broker after this time.
+/// The time after which a bundle in flight is reported as a problem, in seconds. By then an
+/// assignment has gone to another broker, but a release or a split keeps waiting for its owner's
+/// hook.
 const IN_FLIGHT_MAX: u64 = 30;
 
-/// How long a split may be prepared while its bundle is served, in seconds, before that is a
-/// problem.
+/// The time after which a split that is still being prepared is reported as a problem, in seconds.
+/// The bundle is served meanwhile.
 const PREPARED_SPLIT_MAX: u64 = 3600;
 
-/// For how long a failed hook is a problem, in seconds. After that it is only listed.
+/// How long a failed hook is reported as a problem, in seconds. Older failures are listed, but do
+/// not count as problems.
 pub(super) const FAILURE_RECENT: u64 = 60;
 
 /// A broker is overloaded at this percentage of its fullest resource.
@@ -193,8 +195,8 @@ fn without_server(overview: &Overview) -> impl Iterator<Item = Problem> {
     unwanted.into_iter().chain(idle)
 }
 
-/// Names the first job or namespace that no live broker accepts. All its brokers may be down, so
-/// deleting it is only the second choice.
+/// Reports the first job or namespace that no live broker accepts. Its brokers might just be down,
+/// so the advice suggests starting one before it suggests deletion.
 fn no_eligible_broker(overview: &Overview) -> Option<Problem> {
     let first = overview.unwanted.first()?;
     let partitions = overview.unwanted.iter().filter_map(Namespace::job);

@@ -273,8 +273,9 @@ impl Bundles {
         })
     }
 
-    /// Runs a command for each bundle without an expected version, so that it applies whatever has
-    /// happened to the bundle meanwhile. `done` is the message for a success.
+    /// Submits the command that `give` builds for each bundle, and prints the outcomes. The
+    /// commands name no expected version, so they apply even if the bundle has changed meanwhile.
+    /// `done` is the message for a success.
     fn intervene(
         &self,
         guest: &Guest,
@@ -332,7 +333,8 @@ impl Bundles {
     }
 }
 
-/// Adds what the brokers report about the hooks of commands that were submitted since `began`.
+/// Adds the hook problems that brokers report to the matching `outcomes`. `began` is when the
+/// commands were submitted.
 pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
     if outcomes.iter().any(|outcome| !outcome.done) {
         pause(REPORT_DELAY);

@@ -23,7 +23,8 @@ use std::time::Duration;
 /// How often to print the number of remaining bundles.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The maximum time to wait for the broker to check its constraints. Earlier releases never answer.
+/// The maximum time to wait for the broker to check its constraints. Brokers of earlier releases
+/// never answer.
 const CHECK_MAX: Duration = Duration::from_secs(3);
 
 /// Drain a broker before a restart: move its bundles away and assign it no new ones

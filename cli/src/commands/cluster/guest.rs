@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, fs, process};
 
-/// The maximum number of concurrent sessions per user. Author names stay in the log, so guest names
-/// are reused.
+/// The maximum number of concurrent sessions per user. Each user reuses this many guest names,
+/// because the name of every author stays in the log.
 const SESSIONS_PER_USER_MAX: u32 = 64;
 
 /// The maximum time to wait for the guest's session to end.

@@ -13,7 +13,8 @@ use deedbook::clock::UnixTime;
 use deedbook::protocol::signals::apply_undrains;
 use std::sync::Arc;
 
-/// How old the collected loads may be, in seconds. Brokers report once a minute.
+/// How long load reports are cached before they are collected again, in seconds. Brokers report
+/// once a minute.
 const LOADS_KEPT: u64 = 10;
 
 /// Polls the state of a cluster.

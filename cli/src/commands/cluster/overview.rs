@@ -69,13 +69,14 @@ pub(super) struct Overview {
     /// Whether this is a log in files that no process has open.
     #[serde(skip)]
     pub(super) is_abandoned: bool,
-    /// Whether this is a log in files that an `OwnershipLog` has written last.
+    /// Whether this is a file log whose last writer was an `OwnershipLog` rather than a broker.
     #[serde(skip)]
     pub(super) is_ownership_log: bool,
-    /// Whether idle brokers may be missing, because only trimmed records name them.
+    /// Whether the list of brokers might omit idle ones, because the records of their sessions were
+    /// trimmed from the log.
     #[serde(skip)]
     pub(super) may_lack_brokers: bool,
-    /// Whether only trimmed records say who leads.
+    /// Whether the leader is unknown, because the records that name it were trimmed from the log.
     #[serde(skip)]
     pub(super) is_leader_unknown: bool,
     /// Whether the database may have lost commits, and no broker has rejoined since.
@@ -141,7 +142,7 @@ pub(super) struct Broker {
     pub(super) rules: Option<u32>,
     /// The broker's last load report, if it has one.
     pub(super) load: Option<Load>,
-    /// Whether the broker's first load report may not be due yet.
+    /// Whether the broker might have started too recently to have sent a load report.
     #[serde(skip)]
     pub(super) is_load_awaited: bool,
 }

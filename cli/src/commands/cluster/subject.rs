@@ -17,7 +17,8 @@ use strsim::osa_distance;
 pub(super) enum Subject {
     Bundle(BundleId),
     Partition(PartitionNumber),
-    /// A key, and the topic that has it if a topic was named.
+    /// A key in a namespace. If the user named a topic, this is the topic's key, and the string is
+    /// its name.
     Key(Namespace, u32, Option<String>),
     /// A key in decimal digits, with the text as typed, which could also be a topic's short name.
     DecimalKey(Namespace, u32, String),

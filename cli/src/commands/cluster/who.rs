@@ -1,4 +1,5 @@
-//! `deedbook cluster ADDRESS who`: which broker serves something, or served it then.
+//! `deedbook cluster ADDRESS who`: shows which broker serves a topic, key or bundle, now or at an
+//! earlier time.
 
 use super::bundle_load::BundleLoad;
 use super::health::Unserved;

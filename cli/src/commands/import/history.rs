@@ -22,7 +22,7 @@ pub(super) enum Marker {
         read_compacted: bool,
     },
     End,
-    /// The metadata store has this many bundles, with one record each.
+    /// Marks an export of the metadata store, which has one record for each of its `bundles`.
     Store {
         bundles: usize,
     },
@@ -41,10 +41,11 @@ pub(super) struct History {
     stored: Option<usize>,
     /// Hashes of the bundles that had an event, including removed ones.
     seen: HashSet<u64>,
-    /// Whether a bundle had a second event, so that any compacted part is over.
+    /// Whether reading has passed the compacted part of the topic. That part has one event per
+    /// bundle, so a bundle's second event shows that it has ended.
     is_past_compacted: bool,
-    /// Whether a bundle first appeared in a state that is not in flight, before any bundle had a
-    /// second event.
+    /// Whether the export seems to begin with a compacted part: some bundle's first event was not
+    /// in flight, and came before any bundle had a second event.
     has_settled_start: bool,
     /// The first bundle that starts above version 1.
     first: Option<Start>,

@@ -11,7 +11,7 @@ const UNPACKED_BYTES_ALLOWED: u64 = 16 << 20;
 /// stay far below it.
 const RATIO_MAX: u64 = 250;
 
-/// The first read returns this many bytes, which show the form of the events.
+/// The number of leading bytes that are buffered to detect the format of the events.
 const HEAD_BYTES: u64 = 4 << 10;
 
 /// Counts the bytes that were read, and fails once they exceed a limit. The count can be read and

@@ -13,7 +13,8 @@ pub(super) struct Output<'a> {
     pub(super) file: String,
     pub(super) rules: String,
     pub(super) interrupted: bool,
-    /// Why the file cannot be the whole topic.
+    /// Why the export is known to lack part of the ownership topic, or `None` if nothing shows
+    /// that.
     pub(super) missing_history: Option<String>,
     pub(super) lines: u64,
     pub(super) events: u64,

@@ -66,7 +66,8 @@ pub(super) struct Replay {
     /// The estimated memory of the records in all audits, in bytes.
     record_bytes: usize,
     pub(super) comparisons: Vec<Comparison>,
-    /// The replay under the brokers' rules, to check a replay under the native ones.
+    /// A second replay under Apache Pulsar's rules, to check that both give the same owners. `None`
+    /// unless the main replay uses deedbook's rules.
     pulsar_audit: Option<Audit>,
     pub(super) lines: u64,
     pub(super) events: u64,
@@ -175,7 +176,7 @@ impl Replay {
         self.record_bytes + namespace_bytes + self.history.count() * 32 > KEPT_BYTES_MAX
     }
 
-    /// Whether the whole file had neither events nor anything else.
+    /// Returns whether the file was read to its end, and had no events and no unreadable lines.
     pub(super) fn is_empty(&self) -> bool {
         !self.interrupted && self.events == 0 && self.unreadable.count() == 0
     }

@@ -136,8 +136,9 @@ impl Output<'_> {
         })
     }
 
-    /// Writes a table under a heading, unless it is empty: its first rows, and how many more there
-    /// are. `uncounted` are rows that `rows` does not have.
+    /// Writes a heading, the first rows of a table, and the number of omitted rows. `uncounted` is
+    /// the number of further rows that are not in `rows`. Writes nothing if there are no rows at
+    /// all.
     fn section<'a, T: Clone>(
         &self,
         f: &mut fmt::Formatter<'_>,

@@ -85,8 +85,8 @@ pub(super) fn write_log(directory: &Path, import: &Import) -> Result<Written, Er
 }
 
 impl Writer {
-    /// Appends the entries that are possible now and applies them. Returns false if there were
-    /// none.
+    /// Brings the table up to date, and appends the import's next batch of entries. Returns `false`
+    /// if no entries were left.
     fn write_round(&mut self, import: &Import) -> Result<bool, Error> {
         self.read()?;
         let bodies = import.entries(self.reader.table(), &self.sessions);

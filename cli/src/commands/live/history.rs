@@ -31,7 +31,7 @@ pub(crate) struct ClusterHistory {
     pub(crate) owned_since: OwnedSince,
     /// Tracks broker health as the brokers do, but with the default timeouts.
     handovers: Handovers,
-    /// The brokers that were avoided according to the snapshot alone.
+    /// The brokers that were avoided as destinations just after the last snapshot was loaded.
     avoided_in_snapshot: BTreeMap<BrokerId, Avoided>,
     /// Whether the reader has caught up, so that further records are live.
     is_live: bool,
@@ -80,7 +80,8 @@ impl ClusterHistory {
         self.handovers.avoided(tick(UnixTime::now()))
     }
 
-    /// Whether all failures of an avoided broker come from the snapshot, which has no times.
+    /// Returns whether it is unknown when an avoided broker failed, because all its failures come
+    /// from the snapshot, which stores no times.
     pub(crate) fn is_undated(&self, broker: &BrokerId, avoided: &Avoided) -> bool {
         let earlier = self.avoided_in_snapshot.get(broker);
         avoided.probe_in.is_some() && earlier.is_some_and(|it| it.failures == avoided.failures)
@@ -159,7 +160,8 @@ impl ClusterHistory {
         }
     }
 
-    /// Forgets what earlier records said, because the skipped ones may have changed any of it.
+    /// Resets the tracked members, times and moves after the reader has jumped to a snapshot,
+    /// because the skipped records could have changed them.
     fn restart_at_snapshot(&mut self, changes: &[RowChange]) {
         let table = self.reader.table();
         self.members = LogMembers::at_snapshot(table, self.listed_leader.as_ref());

@@ -181,8 +181,8 @@ impl LiveCluster {
         caveats
     }
 
-    /// Adds the leader's constraints to the user's, which win where both have an entry. A namespace
-    /// without an entry is kept to the brokers that serve it.
+    /// Merges the leader's constraints into `given`, whose own entries take precedence. A namespace
+    /// without a list of allowed brokers is restricted to the brokers that serve it.
     pub(crate) fn constrain(&self, given: &mut Constraints) {
         let leader = self.constraints.clone();
         given.pinned.extend(leader.pinned);

@@ -24,8 +24,8 @@ pub(crate) struct LogMembers {
     logged: Members,
     /// The ended sessions, with the position of their end.
     ended_sessions: BTreeMap<SessionToken, Position>,
-    /// Sessions that began to drain. `Members::apply` ignores that if their beginning was
-    /// compacted.
+    /// The sessions that are draining. They are tracked here because `Members::apply` ignores the
+    /// drain of a session whose registration was compacted away.
     leaving: BTreeSet<SessionToken>,
     /// All sessions with a lower token have ended, because the log was reopened.
     ended_below: SessionToken,
@@ -50,8 +50,8 @@ enum Leadership {
 
 impl LogMembers {
     /// Creates the membership at the horizon of a snapshot, which stores no members. `listed` is
-    /// the registry's current leader. If the snapshot has that leader's epoch, it already led at
-    /// the horizon.
+    /// the registry's current leader. It is used only if its epoch matches the snapshot's, and
+    /// otherwise the leader is unknown.
     pub(crate) fn at_snapshot(table: &Table, listed: Option<&(Epoch, Holder)>) -> Self {
         let leadership = match listed {
             Some((epoch, leader)) if *epoch == table.facts().epoch => {
@@ -196,9 +196,9 @@ impl LogMembers {
         author.map(|(broker, _)| broker.clone())
     }
 
-    /// Returns the members according to the log alone. A session whose beginning was trimmed is
-    /// known by what it holds, or by its retained records. Other authors in the table may have left
-    /// long ago.
+    /// Returns the members according to the log alone. A session whose registration was trimmed is
+    /// included only if it holds a bundle or appears in a retained record, because the table also
+    /// lists authors that left long ago.
     pub(crate) fn by_log(&self, table: &Table) -> Members {
         let holders = table.holders().cloned();
         let authors = table.facts().sessions.iter();

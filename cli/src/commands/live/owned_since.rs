@@ -6,7 +6,8 @@ use deedbook::state::{Row, State};
 use deedbook::table::RowChange;
 use std::collections::HashMap;
 
-/// The start positions of ownerships whose rows have changed since.
+/// Remembers the position at which each bundle got its owner, if later changes of its row, such as
+/// offers, have overwritten that version.
 #[derive(Debug, Default)]
 pub(crate) struct OwnedSince(HashMap<BundleId, (Fence, Position)>);
 

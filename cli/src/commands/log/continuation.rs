@@ -14,11 +14,12 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-/// By how many microseconds the clock that a log last used may be ahead of this machine's.
+/// The largest clock skew that the command waits out, in microseconds. It fails if the log's end is
+/// further ahead of this machine's clock.
 const CLOCK_SKEW_MAX: u64 = 60_000_000;
 
-/// How many positions a log is assumed to issue while it is ahead of the clock by up to
-/// [`CLOCK_SKEW_MAX`].
+/// The assumed maximum number of positions that the original log has issued beyond the copied end,
+/// while its positions were ahead of this machine's clock.
 const ISSUED_AHEAD_MAX: u64 = 1_000_000;
 
 /// The largest value of `--above`. PostgreSQL and etcd count in signed 64-bit integers, and the log
@@ -48,8 +49,9 @@ impl Continuation {
     }
 }
 
-/// Waits until the clock has passed what a log may have issued after `end`. Skipping ahead instead
-/// would give two restores of one backup the same positions.
+/// Waits until the time in microseconds is at least `ISSUED_AHEAD_MAX` above `end`, and so above
+/// the positions that the original log could have issued. Adding a fixed offset instead would give
+/// two restores of one backup the same positions.
 #[expect(clippy::disallowed_methods, reason = "it waits for the real clock")]
 fn wait_for_clock(end: Position) -> Result<(), Error> {
     while now().get() < end.get().saturating_add(ISSUED_AHEAD_MAX) {
@@ -64,8 +66,8 @@ fn wait_for_clock(end: Position) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns a position above all those that the log in a directory can have issued, even if its last
-/// files are truncated or gone. `reached` is the highest position that the remaining ones show.
+/// Returns a position above all that the log in `dir` could have issued, even if its last files are
+/// truncated or gone. `reached` is the highest position found in the remaining files.
 pub(super) fn above_lost_records(dir: &Path, reached: Position) -> Result<Position, Error> {
     if reached > now() {
         // The clock was set back, or `--above` was used, so the time is no bound. A segment has

@@ -67,8 +67,9 @@ struct Record {
     reason: Option<&'static str>,
 }
 
-/// Replays the log during the dump, because only a table knows verdicts and recognises offers. The
-/// replay stops at its first error, but the dump continues and shows all that can be read.
+/// Replays the log during the dump, in order to show which entries were rejected and which are
+/// offers. The replay stops at its first error, but the dump continues and shows all that can be
+/// read.
 struct Steps(Option<Reader>, StepReader);
 
 impl Steps {

@@ -74,8 +74,8 @@ struct InFlight {
     bundle: String,
     record: String,
     since: u64,
-    /// How many positions came after the bundle's last change. A restore skips many, so the text
-    /// leaves this out.
+    /// The number of log positions since the bundle's last change. The text output omits it,
+    /// because a restore skips many positions.
     records_ago: u64,
 }
 

@@ -25,7 +25,8 @@ pub(super) enum Source {
     LoadTopics,
 }
 
-/// Describes how closely a plan in reference mode matches Pulsar, if its strategy has shed.
+/// Describes how closely a plan in reference mode matches Pulsar's decisions. Returns `None` in
+/// safe mode, for a running deedbook cluster, or if no broker tried to shed.
 pub(super) fn accuracy(result: &DryRunResult, source: Source) -> Option<&'static str> {
     let plan = &result.plan;
     let mut verdicts = plan.brokers.values();

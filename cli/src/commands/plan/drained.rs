@@ -28,8 +28,8 @@ struct Leaving<'a> {
 }
 
 impl Drained {
-    /// Places the bundles as a broker with this strategy does when it is drained. The moves of the
-    /// plan count as done.
+    /// Predicts where the bundles of drained brokers will go under the strategy of `result`,
+    /// assuming that its planned moves have been made.
     pub(super) fn new(input: Input<'_>, result: &DryRunResult) -> Self {
         let load = input.load;
         let constraints = input.constraints;
@@ -121,7 +121,7 @@ pub(super) fn last_score(broker: &BrokerId, moves: &[Move]) -> Option<f64> {
     })
 }
 
-/// The settings with which a forecast scores brokers like this strategy.
+/// Returns the settings for a forecast that scores brokers in the same way as the given strategy.
 fn scoring(settings: &Settings) -> Config {
     if let Settings::Payback(config) = settings {
         return config.clone();
@@ -131,8 +131,9 @@ fn scoring(settings: &Settings) -> Config {
     config
 }
 
-/// The placement of a broker with this strategy, once it has read the reports. Reference mode
-/// places at random, which cannot be predicted, so the plan proposes the coldest brokers instead.
+/// Builds the placement that brokers use with this strategy, and gives it the load reports.
+/// Reference mode places at random, which cannot be predicted, so the plan proposes the coldest
+/// brokers instead.
 fn placement(input: Input<'_>, settings: &Settings) -> Constrained {
     let of_strategy = |settings: Settings| placement_for(&*settings.build().ok()?, None);
     let inner = of_strategy(settings.clone())

@@ -1,8 +1,8 @@
-//! One text for reasons that differ only in their numbers and names.
+//! Merges reasons that differ only in their numbers and names into one text.
 
 /// Merges similar texts into one, in which numbers that differ become ranges. The result ends
 /// before the first clause with other differences. Returns `None` if nothing remains, or if the
-/// numbers of clauses differ.
+/// texts do not all have the same number of clauses.
 pub(super) fn merged<'a>(texts: impl Iterator<Item = &'a str>) -> Option<String> {
     let texts: Vec<Vec<Vec<&str>>> = texts.map(clauses).collect();
     let (first, rest) = texts.split_first()?;

@@ -272,7 +272,8 @@ impl Plan {
         self.compare || self.strategy.len() > 1
     }
 
-    /// Prints the outputs that count the moves of a drain as part of the plan.
+    /// Adds the moves from drained brokers to each result, and prints the output of `--compare`,
+    /// `--explain` or `--commands`.
     fn print_with_drains(
         &self,
         printer: &mut Printer<'_>,

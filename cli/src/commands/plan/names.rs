@@ -105,8 +105,8 @@ impl SubjectName {
     }
 }
 
-/// The broker with this name, or else the only one on its host. Lookups answer with the port for
-/// clients, while reports name the port for HTTP.
+/// Returns the broker named `address`, or else the only broker on the same host. The ports can
+/// differ, because lookups return a broker's client port, while reports name its HTTP port.
 fn broker_at<'a>(address: &'a BrokerId, load: &'a ClusterLoad) -> Option<&'a BrokerId> {
     if load.brokers.contains_key(address) {
         return Some(address);
@@ -118,8 +118,9 @@ fn broker_at<'a>(address: &'a BrokerId, load: &'a ClusterLoad) -> Option<&'a Bro
     on_host.next().filter(|_| on_host.next().is_none())
 }
 
-/// Whether a name is one edit away from a known one, in the part that brokers have in common.
-/// Numbers and single letters tell brokers apart, so `broker-9` may be a broker that is down.
+/// Returns whether `name` looks like a typo of `known`: they differ by one edit in a word or in
+/// punctuation. A different number or single letter does not count, because `broker-9` could be a
+/// real broker that is down.
 fn is_typo(name: &BrokerId, known: &BrokerId) -> bool {
     let stem = |name: &BrokerId| {
         let words = name.as_str().split(|c: char| !c.is_alphabetic());
@@ -129,9 +130,9 @@ fn is_typo(name: &BrokerId, known: &BrokerId) -> bool {
     strsim::damerau_levenshtein(name.as_str(), known.as_str()) == 1 && stem(name) != stem(known)
 }
 
-/// Refuses the name of an unknown broker if it probably means a reported one: it has the same host
-/// with another port, is the start of its host, as `broker-1` is of `broker-1.example.net:8080`, or
-/// is a typo of its name.
+/// Fails if an unknown broker name probably refers to a broker in the reports. That is assumed if
+/// only the port differs, if the host is abbreviated (`broker-1` for `broker-1.example.net:8080`),
+/// or if the name has a typo.
 ///
 /// # Errors
 ///

@@ -18,7 +18,8 @@ pub(super) struct Output {
     pub(super) verdict: String,
     pub(super) strategy: Strategy,
     pub(super) mode: Mode,
-    /// After how many rounds bundles move, or it was clear that none will.
+    /// The number of rounds that were planned until bundles moved, or until it was clear that none
+    /// would.
     pub(super) rounds: u32,
     pub(super) brokers: Vec<BrokerOutput>,
     pub(super) pairs: Vec<PairVerdict>,

@@ -51,8 +51,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Runs each strategy on the unchanging load. Returns their results, and the findings of the
-    /// first that has any. `reference` is given if the load is that of Pulsar's brokers.
+    /// Makes a dry run of each strategy with the same load. Returns their results, and the findings
+    /// of the first that has any. `reference` is given if the load is that of Pulsar's brokers.
     pub(super) fn dry_runs(
         self,
         strategies: Vec<Settings>,
@@ -76,8 +76,9 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Measures the plans of all strategies alike, by the metrics and by the weights and placement
-/// rules of `payback`. Returns each result with the namespaces that it leaves misplaced.
+/// Evaluates all plans in the same way, using the application's metrics and the weights and
+/// placement rules of `payback`. Returns each result with the namespaces that still violate a
+/// placement rule.
 pub(super) fn measure(
     input: Input<'_>,
     results: Vec<DryRunResult>,

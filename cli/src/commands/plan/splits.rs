@@ -56,7 +56,7 @@ pub(super) fn reasons<'a, R: Display>(
 }
 
 impl Splits {
-    /// The splits that follow if the load lasts.
+    /// Plans the splits that would be made if the load stayed the same.
     pub(super) fn new(load: &ClusterLoad, config: Config) -> Result<Self, Error> {
         let rounds = config.hits.saturating_add(1);
         // The load stays the same, so all rounds but the last only wait.

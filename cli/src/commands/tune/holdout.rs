@@ -103,7 +103,7 @@ fn part(history: &History, rounds: Range<usize>) -> History {
 }
 
 impl Basis {
-    /// The basis of two scenarios together.
+    /// Combines the kinds of validation load of two scenarios into one that describes both.
     pub(super) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::SameLoad, _) | (_, Self::SameLoad) => Self::SameLoad,

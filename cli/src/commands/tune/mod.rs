@@ -79,7 +79,8 @@ impl Tune {
         Ok(loaded)
     }
 
-    /// Warns of what the scenarios omit. The brokers' settings are the same in all of them.
+    /// Prints the warnings and notes of all scenarios. They share one `broker.conf`, so its
+    /// warnings are printed only once.
     fn warn(&self, loaded: &[Loaded], err: &mut dyn Write) {
         if let Some(conf) = loaded.first().and_then(Loaded::conf) {
             conf.warn(err);

@@ -21,7 +21,7 @@ pub(super) struct HeldBack {
     pub(super) gain: f64,
     /// The standard error of `gain`, in points.
     pub(super) gain_error: f64,
-    /// The measures of a summary, for both settings.
+    /// The main measures, each with its value under the current and under the best settings.
     pub(super) measures: Vec<Checked>,
     #[serde(skip)]
     pub(super) is_sure: bool,
@@ -56,12 +56,14 @@ pub(super) struct Output {
     pub(super) seeds: u32,
     /// The settings to change, by key; empty if nothing does better than the current ones.
     pub(super) best: BTreeMap<&'static str, f64>,
-    /// The best settings as keys of Apache Pulsar's `broker.conf`. The map is empty unless
-    /// reference mode confirms them, and `None` if Pulsar has no such strategy.
+    /// The best settings as keys of Apache Pulsar's `broker.conf`. The map is empty unless the
+    /// settings also do better in reference mode. The field is `None` if Pulsar has no such
+    /// strategy.
     pub(super) broker_conf: Option<BTreeMap<&'static str, String>>,
     /// What the keys in `broker_conf` assume, or why there are none.
     pub(super) pulsar_verdict: Option<String>,
-    /// The settings that no others beat in both deviation and traffic, the most even ones first.
+    /// The candidates that no other beats in both deviation and moved traffic, plus the current and
+    /// the best one, sorted by deviation.
     pub(super) curve: Vec<Point>,
     pub(super) held_back: HeldBack,
     #[serde(skip)]

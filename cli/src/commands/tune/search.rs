@@ -19,10 +19,10 @@ use std::collections::BTreeSet;
 /// The number of batches in which settings near the best ones are tried.
 const STEPS: u32 = 4;
 
-/// How many of the best settings are varied.
+/// The number of best candidates so far from which the search derives new ones.
 const BEST_COUNT: usize = 3;
 
-/// How many settings are tried together. Ctrl-C loses at most these.
+/// The maximum number of candidates in one batch. Ctrl-C loses at most one batch of results.
 const BATCH_MAX: usize = 32;
 
 /// Settings that were tried.
@@ -72,8 +72,8 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// Shows progress. `tries` settings are tried on `seeds` seeds, and the best one is checked on
-    /// `held_back` others.
+    /// Creates the progress bar for a search that runs `tries` candidates with `seeds` seeds each,
+    /// and validates the best one with `held_back` further seeds.
     pub(super) fn show_progress(&mut self, tries: u32, seeds: u32, held_back: u32) {
         // The best settings are simplified parameter by parameter, and compared with the current
         // ones.
@@ -257,8 +257,9 @@ impl<'a> Search<'a> {
         Ok(by_variant)
     }
 
-    /// Compares a choice with the current settings on what the search has not seen: these seeds, or
-    /// as many periods at the end of a history.
+    /// Compares `choice` with the current settings on load that the search has not seen. That is a
+    /// run with each of `seeds` or, for a recorded history, its last third, divided into up to one
+    /// period per seed.
     pub(super) fn check(&self, choice: &Choice, seeds: &[u64]) -> Result<Validation, Error> {
         let settings = [self.base.clone(), self.settings(choice)?];
         let mut parts = Vec::new();

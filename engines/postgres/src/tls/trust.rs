@@ -164,9 +164,10 @@ impl Trust {
         restrictions::check(server, &issuers, crls, now)
     }
 
-    /// Returns the issuers of a certificate that webpki does not take from a server, but that the
-    /// recipes in PostgreSQL's manual produce: one of version 1, or a CA that is itself in
-    /// `sslrootcert`. They all come from `sslrootcert`, never from the server or the system.
+    /// Returns the chain of issuers for two kinds of server certificate that webpki rejects, but
+    /// that the recipes in PostgreSQL's manual produce: an X.509 version 1 certificate, and a CA
+    /// certificate that is itself in `sslrootcert`. Only certificates from `sslrootcert` are used
+    /// as issuers.
     fn exceptional_path(
         &self,
         server: &Certificate,

@@ -207,7 +207,8 @@ fn joined(name: &str) -> Payload {
     })
 }
 
-/// Introduces one name, followed by `Joined` (tag 2) with number 0.
+/// Returns an encoded record that defines the broker name `a`, followed by `Joined` (tag 2) for
+/// that broker (number 0).
 fn joined_bytes() -> Vec<u8> {
     vec![1, 0, 1, b'a', 2, 0]
 }
@@ -313,7 +314,8 @@ fn redefined_name_is_rejected() {
     );
 }
 
-/// A snapshot introduces names without a payload to compare them with.
+/// `define_names` must detect duplicates itself, because a snapshot defines names without a payload
+/// against which they could be checked.
 #[test]
 fn duplicate_name_in_one_list_is_rejected() {
     let a = || StoredName::Broker("a".to_owned());
@@ -433,8 +435,8 @@ fn oversized_entry_introduces_no_names() {
     assert_eq!(writer.encode(&joined("a")).unwrap(), joined_bytes());
 }
 
-/// The largest entry that counts as small without being encoded: each change has other long names
-/// and large numbers.
+/// Encodes the largest entry that the size check accepts without encoding it: each change has its
+/// own names of maximum length, and the largest numbers.
 #[test]
 fn size_check_shortcut_accepts_only_entries_that_fit() {
     let long = |what: &str, index: usize| {

@@ -219,8 +219,8 @@ impl<'a> Model<'a> {
         self.level_of(|_| None)
     }
 
-    /// Returns the score that the brokers would have under even load, leaving out those for which
-    /// `keeps` returns an amount. Each of those keeps that amount, and the others share the rest.
+    /// Returns the score that the brokers would have under even load. A broker for which `keeps`
+    /// returns an amount retains exactly that load, and the other brokers share the rest.
     pub(in crate::planner) fn level_of(&self, keeps: impl Fn(&Gauge) -> Option<f64>) -> f64 {
         let level_in = |dimension: usize| {
             let gauges = || {

@@ -197,8 +197,9 @@ impl Dimension {
             .collect()
     }
 
-    /// Returns the capacity of each broker relative to the average one, by its limit in the fullest
-    /// dimension that has limits. Usage would not do: without traffic, it is mostly base load.
+    /// Returns each broker's capacity relative to the average, from its reported limit for the
+    /// cluster's most used resource or metric. Capacity is not inferred from usage, which is mostly
+    /// base load if there is no traffic.
     pub(in crate::planner) fn sizes(all: &[Self], reports: &[Report<'_>]) -> Vec<f64> {
         let limited = all.iter().filter(|it| it.has_limit);
         let with_points = limited.map(|dimension| {

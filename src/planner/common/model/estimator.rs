@@ -22,7 +22,8 @@ const SINGLE_REPORT_ERROR: f64 = 2.0;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Estimator {
     dimensions: Vec<String>,
-    /// Whether measured CPU time stands in for traffic. A history in the other unit is useless.
+    /// Whether bundles are measured by CPU time instead of traffic. The history is discarded when
+    /// this changes, because the units differ.
     is_cpu_measured: bool,
     /// The cluster-wide change of load in each dimension.
     trends: Vec<Trend>,
@@ -289,9 +290,9 @@ struct Reading {
 impl Track {
     /// Discards the estimates of a broker's bundles if it has shed some and is still saturated.
     ///
-    /// A saturated broker throttles its bundles, so all of them grow when some leave. Taken for
-    /// noise, that would hide that it is still saturated, and raise the price of moves
-    /// (`saturated_broker_is_relieved_within_a_quarter_of_an_hour`).
+    /// A saturated broker throttles its bundles, so all of them grow when some leave. If that
+    /// growth counted as noise, it would hide that the broker is still saturated, and raise the
+    /// price of moves (`saturated_broker_is_relieved_within_a_quarter_of_an_hour`).
     fn forget_throttled_levels(&mut self, report: &Report<'_>) {
         let percent = report.load.cpu.and_then(|cpu| cpu.percent());
         let is_saturated = percent.is_some_and(is_saturated);

@@ -61,8 +61,8 @@ impl Smoothing {
         }
     }
 
-    /// Whether the previous round was so long ago that this one dominates the average. The time
-    /// between them was not observed, so it must not make the estimate seem reliable.
+    /// Returns whether more than half of `MEMORY` has passed since the previous round. Nothing was
+    /// observed during such a pause, so it must not count towards the age of an estimate.
     pub(super) const fn follows_pause(&self) -> bool {
         self.elapsed > MEMORY.as_secs_f64() / 2.0
     }
@@ -145,8 +145,8 @@ impl Level {
         self.age = self.age.min(SHORT_MEMORY.as_secs_f32());
     }
 
-    /// Adds a sample to the average. A young average weighs all its samples equally, or the first
-    /// one would dominate it for the whole memory.
+    /// Adds a sample to the average. At first all samples get equal weight, because exponential
+    /// weights would let the first one dominate for a long time.
     pub(super) fn average(&mut self, sample: f64, smoothing: Smoothing) {
         let age = f64::from(self.age) + smoothing.elapsed;
         let weight = match smoothing.history_ratio {
@@ -165,8 +165,9 @@ impl Level {
         self.held_rounds = 0;
     }
 
-    /// Adds a jump that does not stand out from the noise, as when bursts recur. A configured ratio
-    /// may be too low to filter bursts, so they are averaged over at least [`MEMORY`].
+    /// Adds a sample that differs sharply from the estimate but is within the noise, as with
+    /// recurring bursts. A configured `history_ratio` can be too low to filter bursts, so such
+    /// samples are averaged over at least [`MEMORY`].
     pub(super) fn average_jump(&mut self, sample: f64, mut smoothing: Smoothing) {
         let held_rounds = self.held_rounds;
         if smoothing.history_ratio.is_none() || smoothing.burst_rounds == 0 {

@@ -97,9 +97,9 @@ impl Noise {
 
     /// Rescales the noise after the load has changed by `factor`.
     ///
-    /// The few clients of a lull vary much more, relative to their load, than the many of a peak.
-    /// So beyond what has been measured before, a jump raises the variance only in proportion to
-    /// the load, as it would for independent clients.
+    /// The variance normally scales with the square of `factor`. After a sharp rise, it is capped
+    /// at its earlier peak or at `factor` times its old value, whichever is higher. The load of
+    /// many independent clients varies less, relative to its size, than that of a few.
     pub(super) fn scale(&mut self, factor: f64) {
         let mut square = factor.powi(2);
         if is_jump(1.0, factor) {

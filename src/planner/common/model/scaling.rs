@@ -6,8 +6,8 @@
 use super::trend::{Growth, Trend};
 
 /// How far a broker's growth may differ from the cluster's through timing alone, as a multiple of
-/// the cluster's change. Brokers measure at different times, so a report may show all of a jump of
-/// which the average report shows only a quarter. It then differs by this many times the common
+/// the cluster's change. Brokers measure at different times, so one report can show a whole jump
+/// while the average report shows only a quarter. The difference is then three times the average
 /// change.
 const TIMING_FACTOR_MAX: f64 = 3.0;
 

@@ -11,17 +11,17 @@ use crate::planner::common::thresholds::is_saturated;
 use crate::planner::common::worth::Uncertainty;
 use std::time::Duration;
 
-/// The most usage that is assumed to move with a bundle, as a multiple of the load inferred from
+/// The maximum usage that is assumed to move with a bundle, as a multiple of the load inferred from
 /// its traffic.
 pub(in crate::planner) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 
-/// An estimate is forgotten if it stays this many times above the reports. After absurd reports, or
-/// when noisy load ends, the fall does not stand out from the noise, and averaging would take
-/// hours.
+/// An estimate is discarded if it stays above the reported load by this factor. That happens after
+/// absurd reports or when noisy load ends: the drop then looks like noise, and the average would
+/// take hours to follow it.
 const OUTDATED_FACTOR: f64 = 100.0;
 
-/// The cap on the guessed noise at the end of a broker's first minutes, as a multiple of the
-/// largest deviation from the estimate seen until then.
+/// Limits the initial guess of a broker's noise. After the first minutes, the guess is capped at
+/// this multiple of the largest deviation that was actually seen.
 const GUESS_FACTOR_MAX: f64 = 4.0;
 
 /// The reported amount of a bundle, with its estimate.
@@ -44,8 +44,8 @@ pub(super) struct Series {
     early_residual_max: f64,
     /// For how many seconds the estimate has exceeded the reports by [`OUTDATED_FACTOR`].
     outdated_for: f64,
-    /// Whether the broker was at its limit in the last round, and its traffic showed no more
-    /// demand.
+    /// Whether the broker seemed throttled in the last round: both its reported usage and the usage
+    /// inferred from its bundles were close to its limit.
     pub(super) is_throttled: bool,
     pub(super) scaling: Scaling,
     sums: Sums,
@@ -109,8 +109,9 @@ impl Residuals {
         residuals
     }
 
-    /// Estimates the noise from one round. Noise moves bundles in both directions, while a step
-    /// moves them in one.
+    /// Estimates the standard deviation of the noise from one round, using the bundles' rises or
+    /// their falls, whichever are smaller. Noise causes both, while a real change of load goes in
+    /// one direction.
     fn scatter(&self) -> f64 {
         (2.0 * self.squared_rises.min(self.squared_falls)).sqrt()
     }

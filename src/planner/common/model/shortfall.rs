@@ -3,14 +3,16 @@
 use super::level::{MEMORY, Smoothing};
 use super::node::Node;
 
-/// The share of the median score that a broker must lack to be remembered as nearly empty. A
-/// smaller one also occurs when all load jumps, and some estimates follow sooner than others.
+/// A broker counts as nearly empty if its score is below the median by at least this fraction of
+/// the median. Smaller gaps also occur when all load jumps, and some estimates follow sooner than
+/// others.
 const NEARLY_EMPTY: f64 = 0.9;
 
 /// Below this median score the cluster is idle, and ratios between scores mean nothing.
 const IDLE_POINTS: f64 = 1.0;
 
-/// The share of the median score that a broker lacks, or lacked when it was recently empty.
+/// How far a broker's score is below the median, as a fraction of the median. For a broker that was
+/// recently empty, the value from that time is kept.
 ///
 /// Filling a broker can take several rounds. Without this memory, it would look like any other
 /// cold broker after the first of them (`avg_keeps_filling_a_new_broker_despite_heavy_noise`).

@@ -21,8 +21,9 @@
 use super::level::{MEMORY, Smoothing, is_jump};
 use crate::planner::input::score;
 
-/// The part of a sudden change in load that nearly all brokers must show for it to count as
-/// cluster-wide. Some brokers report the change late, so the part is small.
+/// A sudden change of load counts as cluster-wide if nearly all brokers show at least this fraction
+/// of the median change, on a logarithmic scale. The fraction is small, because some brokers report
+/// the change late.
 const PARTICIPATION_MIN: f64 = 0.1;
 
 /// The reported load of a broker's bundles, relative to their estimate.
@@ -81,8 +82,9 @@ impl Trend {
         self.volatile_for > 0.0
     }
 
-    /// Whether the last jump is too recent to count as lasting. That ends in the same round for all
-    /// brokers, or the first of them would seem hot.
+    /// Returns whether the last cluster-wide jump in load is so recent that it could still be a
+    /// burst. All brokers share this decision, because one whose estimate accepted the jump earlier
+    /// would seem overloaded.
     pub(super) const fn may_be_burst(&self) -> bool {
         self.burst.is_some()
     }
@@ -95,9 +97,10 @@ impl Trend {
 
     /// Derives the cluster-wide growth of this round from the growth of each broker.
     ///
-    /// Usually only the growth of nearly all brokers counts, because their mean would add its own
-    /// noise to every score. But that is too cautious for a jump: some brokers would take the rest
-    /// of it for a step and others for noise, and their estimates would drift far apart.
+    /// Normally this is the growth that nearly all brokers have reached, because the mean would add
+    /// its own noise to every score. After a cluster-wide jump, the mean is used. The lower value
+    /// would leave part of the jump unexplained, which some brokers' estimates would follow and
+    /// others would ignore as noise.
     pub(super) fn observe(&mut self, brokers: &[Growth], smoothing: Smoothing) {
         let factors = brokers.iter().map(|broker| broker.factor);
         let unanimous = shared_by_all_but(brokers.len() / 10, factors);

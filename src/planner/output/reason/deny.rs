@@ -1,6 +1,6 @@
-//! Why a broker may not have a bundle.
+//! Why a broker is not allowed to own a bundle.
 
-/// Why a broker may not have a bundle, whatever the load.
+/// Why a broker is not allowed to own a bundle, whatever the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DenyReason {

@@ -94,7 +94,7 @@ pub enum Trigger {
         points: f64,
     },
     /// The broker must keep spare capacity, so that after a failure it can take over bundles that
-    /// few other brokers may have.
+    /// few other brokers are allowed to own.
     #[error("must stay below {ceiling:.1} points to take over after a failure")]
     KeepsRoom {
         /// The highest score that leaves enough headroom, in points.

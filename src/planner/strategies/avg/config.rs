@@ -66,8 +66,9 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns whether the thresholds adapt to the load. A raised threshold is used unchanged. A
-    /// lowered one must adapt, or it would tolerate more than the default does.
+    /// Returns whether the thresholds adapt to the cluster's load. They do unless the user has
+    /// raised them above the defaults. Lowered thresholds must adapt too, or they could end up
+    /// above the adapted defaults.
     pub(super) fn scales_thresholds(&self) -> bool {
         let default = Self::default();
         self.low_threshold_points < default.low_threshold_points

@@ -43,9 +43,9 @@ impl HitCounter {
     /// Counts one round of safe mode. Each broker whose score exceeds the lowest one by the low
     /// threshold gets a hit, and the counts of all others are reset.
     ///
-    /// Counting only for the coldest one's partner would never finish, because noise keeps
-    /// reordering brokers of similar load. For the same reason a cold broker needs no hits. So a
-    /// brief, deep dip can attract bundles, as far as that lowers the imbalance.
+    /// If only the coldest broker's partner got a hit, no broker would collect enough, because
+    /// noise keeps reordering brokers of similar load. For the same reason a destination needs no
+    /// hits. So a broker whose load dips briefly can receive bundles, if that lowers the imbalance.
     pub(super) fn count_safely(&mut self, ranking: &[RankedBroker<'_>], config: &Config) {
         let mut before = std::mem::take(&mut self.counts);
         let Some(&cold) = ranking.first() else {

@@ -30,9 +30,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Pairs the most loaded broker with the least loaded one, the second with the second, and so on.
 ///
-/// A pair is triggered if its scores differ by the low threshold for some rounds, or by the high
-/// one for a few. Then a share of the difference in traffic moves from the hotter to the colder
-/// broker: by messages if that is worth a move, else by bytes, the biggest bundle that fits first.
+/// A pair is triggered if its scores differ by the low or the high threshold for the number of
+/// rounds that is configured for that threshold. Then a share of the difference in traffic moves
+/// from the hotter to the colder broker: by messages if that is worth a move, else by bytes, the
+/// biggest bundle that fits first.
 ///
 /// [`Mode::Reference`] decides like Apache Pulsar. [`Mode::Safe`], the default, plans by the load
 /// that lasts, and makes only moves that help. In a leader, it also adapts the thresholds to the

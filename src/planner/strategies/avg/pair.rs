@@ -10,8 +10,9 @@ use crate::planner::common::thresholds;
 use crate::planner::{Measure, Mode, PairVerdict, Plan, StopReason, Weights, score};
 use std::collections::BTreeSet;
 
-/// The coldest broker lacks work if it has at most this share of the mean traffic for its size.
-/// Compared with the hot broker instead, it would seem to lack work during every spike.
+/// The coldest broker counts as underused if its traffic, adjusted for its capacity, is at most
+/// this fraction of the mean. Comparing it with the hottest broker instead would make it seem
+/// underused during every spike.
 const SHARE_OF_MEAN_MAX: f64 = 0.5;
 
 /// A broker that takes part in the round, with its score.

@@ -239,8 +239,9 @@ impl<'a> Round<'a> {
         TOLERANCE * pair.low_threshold(&self.shedder.config)
     }
 
-    /// After the moves of a pair, lets the broker that is further from the level take another
-    /// partner. It keeps its rank, so that no broker both sheds and receives.
+    /// After a pair's moves, makes the broker that is further from the target score `level`
+    /// available for another pair, unless both are close enough. That broker keeps its rank, so
+    /// that none both sheds and receives.
     fn free_again(&mut self, mut pair: Pair<'a>, index: usize, level: f64) {
         pair.hot.partners += 1;
         pair.cold.partners += 1;

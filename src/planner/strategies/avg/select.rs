@@ -20,8 +20,9 @@ impl<'a> Pair<'a> {
         selection.choose()
     }
 
-    /// Returns the traffic of the smallest bundle between the wanted amount and `limit` that can
-    /// move. If none can, it returns the smallest, so that the plan says why.
+    /// Returns the traffic of the smallest bundle between the wanted amount and `limit` that passes
+    /// the safety checks. If none passes, uses the smallest in that range anyway, so that the plan
+    /// records why it stays.
     pub(super) fn next_larger(
         &self,
         wanted: Wanted,

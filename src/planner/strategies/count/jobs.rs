@@ -218,8 +218,8 @@ impl<'a> Weights<'a> {
     }
 
     /// Returns the margin by which a move must leave its destination below the source's former
-    /// weight. Counts are exact. Traffic fluctuates, so it must be off by a quarter of a worker's
-    /// share, and by half a partition.
+    /// weight. Weights from traffic (`is_weighted`) fluctuate, so their margin is larger: a quarter
+    /// of the average worker's weight, and at least half of an average partition's.
     fn tolerance(&self, is_weighted: bool) -> i64 {
         if !is_weighted {
             return MARGIN_MIN;

@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::time::Duration;
 
-/// How many more of the source's namespaces each move examines.
+/// The maximum number of a source broker's namespaces that are added to the candidates each time a
+/// bundle is chosen.
 const NAMESPACES_PER_MOVE: usize = 8;
 
 /// Balancing by count has no settings.
@@ -26,7 +27,8 @@ const NAMESPACES_PER_MOVE: usize = 8;
 pub struct Config {}
 
 /// Moves one bundle after the other from the fullest broker to the emptiest, while they differ by
-/// two or more. Without constraints no broker both sheds and receives, so no plan is shorter.
+/// two or more. Without constraints no broker both sheds and receives, so the plan has the fewest
+/// possible moves.
 ///
 /// The partitions of jobs are [spread](jobs) first, and count towards the totals.
 #[derive(Clone, Debug, Default)]
@@ -53,8 +55,9 @@ struct Tally<'a> {
 /// The bundles of a broker that may still move. No list is empty.
 type Movable<'a> = BTreeMap<&'a Namespace, Vec<&'a BundleId>>;
 
-/// The namespaces that were examined for one source and destination: in a circle, from `first` to
-/// `last`. Each pair starts where the last move was, so that all namespaces get their turn.
+/// The candidate namespaces for moves between one source and one destination. They are examined in
+/// order from `first` to `last`, wrapping around at the end. `first` is the namespace of the
+/// previous move, so that all namespaces get their turn.
 struct Leads<'a> {
     first: &'a Namespace,
     last: Option<&'a Namespace>,
@@ -182,8 +185,9 @@ impl<'a> Tally<'a> {
         tally
     }
 
-    /// Moves one bundle to the emptiest broker that may have one. Returns the move, with the
-    /// number of bundles that its destination had.
+    /// Moves one bundle from `from`, which has `most` bundles, to the emptiest broker that is
+    /// allowed to take one and has at least two fewer. Returns the destination's previous number of
+    /// bundles, and the move.
     fn shed(&mut self, most: usize, from: &'a BrokerId) -> Option<(usize, ProposedMove<'a>)> {
         let mut next = self.order.first().copied();
         while let Some((fewest, to)) = next.filter(|(fewest, _)| fewest + 2 <= most) {

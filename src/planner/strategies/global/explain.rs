@@ -72,7 +72,8 @@ impl<'a> SearchState<'a> {
         kept
     }
 
-    /// Returns the rule that bars a bundle from the first broker that would gain by it.
+    /// Returns why a bundle stays: the first reason other than `WouldNotGain` for which a
+    /// destination is rejected, or else `WouldNotGain`.
     fn rule(&mut self, candidate: SearchMove, item: &Item<'a>) -> KeepReason {
         for to in self.destinations(candidate.from) {
             let endpoints = self.endpoints(SearchMove { to, ..candidate });

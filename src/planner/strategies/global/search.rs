@@ -87,8 +87,8 @@ impl<'a> SearchState<'a> {
     }
 
     /// Makes one move after the other, each from the hottest broker that can shed to the coldest
-    /// one that can receive, until the cluster is even, no move helps, or the plan is full. Returns
-    /// to the best state on the way.
+    /// one that can receive, until the cluster is even, no move helps, or the plan is full. Then
+    /// undoes the moves that came after the best outcome.
     fn extend(&mut self, move_size: MoveSize, bound: Imbalance) {
         let mut best = (self.outcome, self.made.len());
         let mut stuck = BTreeSet::new();
@@ -209,8 +209,8 @@ impl<'a> SearchState<'a> {
         }
     }
 
-    /// Returns the alternatives to one of the moves: none, a bundle with less traffic, another
-    /// destination.
+    /// Returns the alternatives to the move at `index`: dropping it (`None`), moving a lighter
+    /// bundle, or choosing another destination.
     fn alternatives(&self, index: usize) -> Vec<Option<SearchMove>> {
         let Some(made) = self.made.get(index) else {
             return Vec::new();

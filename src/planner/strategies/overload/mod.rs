@@ -32,16 +32,17 @@ const UNWEIGHTED: Weights = Weights {
 /// [`Mode::Reference`] decides like Apache Pulsar and leaves the destination to placement. It takes
 /// at least one bundle, and does not check whether other brokers have room: if all brokers are
 /// overloaded, all shed. With all weights at 1 it decides like Apache Pulsar 3, which has no
-/// weights here and keeps usage in single precision to the end: 90 of 100 are less than 90 %, and
-/// 85 of 100 are 85 %. [`Mode::Safe`], the default, differs:
+/// weights here and computes usage in single precision. Through rounding, a usage of 90 out of 100
+/// then misses a limit of 90 %, while 85 out of 100 reaches a limit of 85 %. [`Mode::Safe`], the
+/// default, differs:
 ///
 /// - Percentages are exact, and brokers without a valid report are excluded.
 /// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
 ///   broker sheds at most what brings it down to the average, and stops once it is 5 points below
 ///   the limit.
-/// - Each bundle gets its destination before it leaves: the least loaded broker that may have it
-///   and stays below the limit with it. It moves only if the sum of the squares of both scores
-///   falls, whether CPU and memory follow messages or bytes.
+/// - Each bundle gets its destination before it leaves: the least loaded broker that is allowed to
+///   own it and stays below the limit with it. It moves only if the sum of the squares of both
+///   scores falls, whether CPU and memory follow messages or bytes.
 /// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 #[derive(Clone, Debug, Default)]
 pub struct OverloadShedder {

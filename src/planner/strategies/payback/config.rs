@@ -11,14 +11,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The coldest broker lacks work if the load of its bundles is at most this fraction of the hottest
-/// broker's.
+/// The coldest broker counts as underused if the load of its bundles is at most this fraction of
+/// the hottest broker's.
 const SHARE_OF_HOTTEST_MAX: f64 = 0.75;
 
-/// The default of `history_ratio`: the weight that the 20-minute average gives to history after one
-/// minute. The released field is not optional, so one value has to stand for "not set". This one is
-/// harmless if a user sets it, or if an earlier release reads it: with a round each minute it means
-/// the same memory. Those releases would refuse an invalid marker such as -1.
+/// The default of `history_ratio`, which stands for "not set" and selects the 20-minute average.
+/// The field cannot become optional without breaking programs, and earlier releases would refuse a
+/// marker such as -1. The value is harmless if taken literally: with one round per minute, it gives
+/// the same average.
 const HISTORY_BY_TIME: f64 = 0.9512;
 
 /// The settings of the payback strategy.
@@ -107,9 +107,9 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the settings with the thresholds adapted to the load of the cluster. Raised
-    /// thresholds are used unchanged, but a lowered trigger must never tolerate more than the
-    /// default.
+    /// Returns the settings with the thresholds adapted to the load of the cluster. Thresholds that
+    /// the user has raised are left unchanged. Lowered ones adapt too, or they could end up above
+    /// the adapted defaults.
     pub(super) fn for_round(&self, model: &Model<'_>, context: &Context) -> Cow<'_, Self> {
         let default = Self::default();
         let adapts = self.trigger_points < default.trigger_points

@@ -82,7 +82,8 @@ impl Round<'_> {
         }
     }
 
-    /// Returns why each bundle of a broker stays, or does not go to the coldest broker.
+    /// Returns the bundles that stay on the broker `from`, each with the reason. Where that depends
+    /// on the destination, the coldest broker is assumed.
     fn kept(&mut self, from: usize, stopped: Option<&StopReason>) -> Vec<(BundleId, KeepReason)> {
         let coldest = self.colder(from).next();
         let mut items: Vec<_> = self.model.node(from).items().collect();

@@ -8,7 +8,8 @@ use crate::planner::Headroom;
 use crate::planner::common::model::{Item, Model};
 use std::collections::BTreeMap;
 
-/// Brokers that must take over from each other: all, or those that some namespaces require.
+/// A group of brokers that take over each other's bundles after a failure: either the whole
+/// cluster, or the brokers that a `require` rule selects.
 #[derive(Debug)]
 pub(super) struct Pool {
     /// For each broker of the pool, by index, the load in each dimension that must stay within the

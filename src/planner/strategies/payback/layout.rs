@@ -14,7 +14,7 @@ pub(super) struct Layout<'a> {
     pub(super) items: Vec<(usize, Item<'a>)>,
     /// How many of the namespace's bundles are in each [domain](Places::domain).
     counts: BTreeMap<&'a str, usize>,
-    /// How many of the namespace's bundles are on brokers that may not have them.
+    /// The number of the namespace's bundles on brokers that lack the required labels.
     outside: usize,
 }
 

@@ -79,7 +79,7 @@ impl Places {
     }
 
     /// Returns a broker's *domain*: its value of the `spread` label, or an empty string if it has
-    /// none. Returns `None` if the broker may not have the namespace.
+    /// none. Returns `None` if the broker lacks the labels that the namespace requires.
     pub(super) fn domain<'p>(&self, broker: Option<&'p Profile>) -> Option<&'p str> {
         let value = || broker?.labels.get(self.spread.as_ref()?);
         selects(&self.require, broker).then(|| value().map_or("", String::as_str))

@@ -121,8 +121,9 @@ impl<'a> Round<'a> {
         self.permit(step)
     }
 
-    /// Returns the score above which a `spread` rule that is not strict is relaxed. In a cluster
-    /// that is full as a whole, that is where a broker stands out from the rest.
+    /// Returns the score above which a `spread` rule that is not strict is relaxed. This is
+    /// `limit_points` or, if the whole cluster is near or above that limit, the target score plus
+    /// `trigger_points`.
     pub(super) fn spread_limit(&self) -> f64 {
         if self.targets.level < self.config.limit_points - self.config.tolerance_points {
             self.config.limit_points

@@ -5,11 +5,12 @@ use crate::planner::Trigger;
 use crate::planner::common::model::{Item, Step};
 use std::collections::BTreeSet;
 
-/// The maximum number of checks for one move, so that a broker with immovable bundles cannot use
-/// them all.
+/// The maximum number of candidates that are checked to find one move, so that a broker with
+/// immovable bundles cannot use up the whole search budget.
 const CHECKS_OF_MOVE_MAX: u64 = 20_000;
 
-/// After this many brokers to which no bundle would repay its cost, only larger machines are tried.
+/// The number of destinations without a worthwhile move after which the search tries only larger
+/// machines.
 const DESTINATIONS_TRIED: usize = 12;
 
 /// How many of the coldest brokers are tried as the host of a big bundle.
@@ -149,8 +150,8 @@ impl<'a> Round<'a> {
         gauge.map_or(1.0, |gauge| gauge.slope)
     }
 
-    /// Returns how many of its points a broker should shed to another: until one of them nearly
-    /// reaches the level, so that no load has to move twice.
+    /// Returns how many points of its score `from` should shed to `to`. The amount brings one of
+    /// them close to the target score, so that no load has to move twice.
     fn wanted(&self, from: usize, to: usize) -> f64 {
         let dimension = self.model.node(from).fullest();
         let ratio = self.slope(to, dimension) / self.slope(from, dimension);

@@ -5,10 +5,11 @@ use crate::planner::common::model::{Model, Node};
 use crate::planner::common::worth::ERRORS_DEDUCTED;
 use crate::planner::input::score;
 
-/// The share of a background burst for which a broker reserves headroom. With half, it would be as
-/// far below the others between bursts as above them in one; but steady rounds are more frequent.
-/// On `scenarios/day.toml`, a larger share raises the average spread and the number of moves, and
-/// a share of a fifth leaves fewer rounds even.
+/// The headroom that a broker reserves for load bursts of other programs, as a share of their
+/// height. One half would put it as far below the other brokers between bursts as above them during
+/// a burst. The share is lower, because most rounds have no burst. On `scenarios/day.toml`, a
+/// larger share raises the average spread and the number of moves, and a share of a fifth leaves
+/// fewer rounds even.
 const RESERVE_RATIO: f64 = 1.0 / 3.0;
 
 /// A broker needs no move if its score is within this share of the target score, because loads vary

@@ -46,8 +46,9 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns how many points of the spread may be bursts, judging by one set of reports: bundles
-    /// of the hottest broker that differ in size may just have been caught at different moments.
+    /// Estimates, from a single set of reports, how many points of the hottest broker's lead could
+    /// be a brief burst. The estimate grows with the differences between that broker's bundles,
+    /// because the larger ones might have been measured during a peak.
     fn possible_burst(&self) -> f64 {
         let has_empty_broker = self
             .active()

@@ -28,12 +28,12 @@ const LOWER_BOUNDARY_SHARE: f64 = 0.5;
 ///
 /// The load is that of the fullest resource, smoothed: nine parts history and one part current
 /// report. So a broker sheds for some rounds after it has become even, and a broker that became hot
-/// is found late; [`BrokerVerdict`](crate::planner::BrokerVerdict) has both numbers. A share of a
-/// resource counts as the same share of bytes.
+/// is found late; [`BrokerVerdict`](crate::planner::BrokerVerdict) has both numbers. Resource usage
+/// is assumed to be proportional to throughput.
 ///
 /// With [`Config::lower_boundary`], if no broker sheds and one is far below the average, the most
-/// loaded broker with more than one bundle sheds half a threshold. For that, the history includes
-/// the same report a second time.
+/// loaded broker with more than one bundle sheds an amount equal to half of the threshold. That
+/// check adds the round's reports to the smoothed load a second time.
 ///
 /// [`Mode::Reference`] decides like this, as Apache Pulsar does, and leaves the destination to
 /// placement. [`Mode::Safe`], the default, differs:
@@ -42,9 +42,9 @@ const LOWER_BOUNDARY_SHARE: f64 = 0.5;
 /// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
 ///   broker sheds at most what brings it down to the average, and stops once it is 5 points below
 ///   the threshold.
-/// - Each bundle gets its destination before it leaves: the least loaded broker that may have it.
-///   It moves only if the sum of the squares of both scores falls, whether CPU and memory follow
-///   messages or bytes.
+/// - Each bundle gets its destination before it leaves: the least loaded broker that is allowed to
+///   own it. It moves only if the sum of the squares of both scores falls, whether CPU and memory
+///   follow messages or bytes.
 /// - The history includes each report once, and forgets brokers that have left.
 /// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 ///

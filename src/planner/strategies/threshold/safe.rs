@@ -87,7 +87,8 @@ impl ThresholdShedder {
         rebalancer.draft.stop(participant.broker.id, stopped);
     }
 
-    /// Sheds from the most loaded untriggered broker if another one is far below the average.
+    /// If a broker is far below the average, sheds from the most loaded broker that has several
+    /// bundles and has not yet been chosen to shed in this round.
     fn fill_the_coldest<'a>(
         &self,
         rebalancer: &mut Rebalancer<'a>,

@@ -68,8 +68,8 @@ impl Default for Config {
 check_numbers!(Config: deviation_target, limit_points; weights);
 
 impl Config {
-    /// Returns the share of the average, or of the busiest broker's bytes, below which a broker is
-    /// underloaded.
+    /// Returns the fraction that defines an underloaded broker: its usage is below this fraction of
+    /// the average, or its throughput is below this fraction of the most loaded broker's.
     pub(super) fn underloaded_share(&self) -> f64 {
         (self.deviation_target / 2.0).clamp(0.0, 0.5)
     }

@@ -54,8 +54,8 @@ impl<'a, 'c> Exchange<'a, 'c> {
     /// Chooses bundles in the order of the report. Returns the load that moves; `None` if no bundle
     /// does.
     ///
-    /// Stops at the first bundle that is too big, unless bundles of the receiver in return make it
-    /// fit. The last bundle of the report stays.
+    /// Stops at the first bundle that is too big, unless swapping it for some of the receiver's
+    /// bundles makes it fit. The last bundle of the report stays.
     pub(super) fn choose(&mut self, draft: &mut Draft<'a>) -> Option<f64> {
         let mut kept = Vec::new();
         let bundles = self.top.smoothed.top_bundles.as_deref().unwrap_or_default();

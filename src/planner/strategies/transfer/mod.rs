@@ -27,10 +27,10 @@ use ranking::{Ranking, ReportedBroker};
 ///
 /// [`Mode::Reference`](crate::planner::Mode::Reference) decides like Apache Pulsar. Brokers smooth
 /// their own load and report their biggest bundles: see [`Smoothed`](crate::planner::Smoothed).
-/// Half of the difference in load should move; it counts as the same share of bytes. Bundles leave
-/// in the order of the report, up to the first one that is too big, unless bundles in return make
-/// it fit; those may have moved recently. Without [`Config::transfer`], placement chooses the
-/// destinations.
+/// Half of the difference in load should move, assuming that load is proportional to throughput.
+/// Bundles leave in the order of the report, up to the first one that is too big, unless swapping
+/// it for some of the receiver's bundles makes it fit. Even recently moved bundles of the receiver
+/// can be swapped. Without [`Config::transfer`], placement chooses the destinations.
 ///
 /// Nothing moves while a report is missing, or if one was made too soon after the last move away
 /// from its broker. [`Mode::Safe`](crate::planner::Mode::Safe), the default, differs:
@@ -40,8 +40,8 @@ use ranking::{Ranking, ReportedBroker};
 /// - No broker is underloaded if its score is within one point of the highest.
 /// - The amount to move counts as the same share of bytes, or of messages if there are no bytes.
 /// - Each bundle gets its destination before it leaves, whatever [`Config::transfer`] says: the
-///   least loaded broker that may have it. Nothing is swapped, because half of a swap alone would
-///   do harm.
+///   least loaded broker that is allowed to own it. Nothing is swapped, because half of a swap
+///   alone would do harm.
 /// - A bundle moves only if the sum of the squares of both scores falls, whether CPU and memory
 ///   follow messages or bytes.
 /// - A broker whose report is too old or too new is excluded, while the others continue. The same
@@ -204,7 +204,8 @@ impl TransferShedder {
         Err(Skip::NoBundles)
     }
 
-    /// Gives the brokers that the round did not reach the reason why it was skipped, if it was.
+    /// If the round was skipped, records the cause as the stop reason of each broker that was not
+    /// examined.
     fn explain(&self, draft: &mut Draft<'_>) {
         let needed = self.config.rounds_exceeded.saturating_add(1);
         let count = self.hits;

@@ -5,8 +5,8 @@ use super::{Skip, TransferShedder, Uneven};
 use crate::planner::common::rebalancer::{Participant, Rebalancer};
 use crate::planner::{StopReason, Trigger};
 
-/// The least difference between two scores that is worth a move, in points. Being underloaded is
-/// relative, and would otherwise hold in an idle cluster.
+/// The minimum gap to the most loaded broker, in points, for a broker to count as underloaded. The
+/// other conditions are ratios, which even an idle cluster can meet.
 const DIFFERENCE_POINTS_MIN: f64 = 1.0;
 
 impl TransferShedder {

@@ -25,9 +25,9 @@ use extremes::Extremes;
 ///
 /// - Amounts are exact, and any difference from a broker without traffic is large.
 /// - If nothing can move by messages, the strategy tries bytes.
-/// - Each bundle gets its destination before it leaves: the broker with the least traffic of that
-///   measure that may have it. It moves only if the sum of the squares of both scores falls,
-///   whether CPU and memory follow messages or bytes.
+/// - Each bundle gets its destination before it leaves: among the brokers that are allowed to own
+///   it, the one with the least traffic of that measure. It moves only if the sum of the squares of
+///   both scores falls, whether CPU and memory follow messages or bytes.
 /// - Bundles without traffic stay.
 /// - A broker whose report does not show a move yet is excluded, for at most three rounds.
 #[derive(Clone, Debug, Default)]

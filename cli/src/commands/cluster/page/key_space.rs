@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of namespaces in the picture.
 const STRIPS_MAX: usize = 24;
 
-/// Bundles within the same 1/256 of the key space share a segment.
+/// The number of low bits of a key that the picture ignores, so that bundles within the same 1/256
+/// of the key space share a segment.
 const CELL_BITS: u32 = 24;
 
 /// The key space of a cluster.
@@ -32,7 +33,8 @@ pub(super) struct Strip {
     pub(super) segments: Vec<Segment>,
 }
 
-/// A bundle, or several narrow ones, shown as the one that most needs attention.
+/// A part of a namespace's strip in the picture. It covers one bundle or several narrow ones, and
+/// shows the one in the most urgent condition.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) lower: u32,

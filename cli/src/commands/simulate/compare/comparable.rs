@@ -19,9 +19,9 @@ pub(super) struct Comparable {
 }
 
 impl Comparable {
-    /// Selects from `executed`, which is in order of seeds, the complete runs of seeds that all
-    /// variants have. If no run is complete, selects the rounds that the runs of the first seed
-    /// have in common.
+    /// Selects the runs of those seeds that every variant has completed. `executed` must be sorted
+    /// by seed. If no run of the first seed is complete, uses that seed's runs, cut to the length
+    /// of the shortest.
     ///
     /// # Errors
     ///

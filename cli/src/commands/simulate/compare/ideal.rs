@@ -16,7 +16,8 @@ pub(super) struct IdealRow {
     /// By how many points the spread is above the ideal.
     lost: Range,
     even: Range,
-    /// The percentage of even rounds among those that could be even.
+    /// The rounds in which the cluster was even, as a percentage of those in which the ideal
+    /// assignment is even.
     even_of_possible: Range,
 }
 

@@ -53,7 +53,7 @@ const SEEDS: u64 = 5;
 /// number, because more would take too long.
 const LARGE_TABLE_LOADS: u64 = 2_000_000;
 
-/// Qualifies the verdict on a table that ran with one seed.
+/// The warning that is appended to the verdict if a load table was simulated with only one seed.
 const SINGLE_SEED: &str = " This may be chance, because only one first assignment was tried; \
                            check it with --seeds 5.";
 

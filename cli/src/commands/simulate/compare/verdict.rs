@@ -89,7 +89,7 @@ mod tests {
     use crate::trials::Variant;
     use deedbook::planner::{Mode, Strategy};
 
-    /// A strategy that costs this much with each seed.
+    /// Builds the output of a strategy with the given cost for each seed.
     fn variant(name: &str, costs: &[f64], moved: f64) -> VariantOutput {
         let variant = Variant {
             name: name.to_owned(),
