@@ -11,8 +11,8 @@ use crate::log::{
     Append, AppendError, AppendRefused, Appended, ENTRY_BYTES_MAX, Guard, Indeterminate,
 };
 
-/// Every position is greater than all before it, also after the whole log was trimmed. Sessions
-/// outlast that trim.
+/// Checks that every new log position is greater than all earlier ones, even after the whole log
+/// was trimmed, and that the trim changes neither the sessions nor the leader.
 #[doc(alias = "positions_strictly_increase")]
 pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
@@ -37,7 +37,8 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     expect(rules::POSITIONS_GROW, subject.must_append(9, 21) > last);
 }
 
-/// Appends are idempotent: a repeated entry is not appended again, and gets its first position.
+/// Checks that appends are idempotent: a repeated entry is not written again, and its append
+/// returns the original position.
 #[doc(alias = "append_is_idempotent")]
 pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     let positions: Vec<_> = (1..=10).map(|n| subject.must_append(9, n)).collect();
@@ -62,8 +63,8 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
         !appended.already
     };
     is_acknowledged_as_new(8, 1);
-    // After a lost answer, `already` is true for a new entry too. But that cannot depend on the order
-    // of the counters.
+    // After a lost answer, `already` is true for a new entry too. So the test fails only if
+    // `already` consistently depends on the order of the counters.
     let depends_on_order = (1..=10).all(|counter| {
         let in_order = is_acknowledged_as_new(9, (1 << 50) + counter);
         let late = [10, 20].map(|base| is_acknowledged_as_new(9, base + counter));
@@ -71,11 +72,12 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
         in_order && in_order_again && late == [false; 2]
     });
     expect(rules::ENTRY_IDS, !depends_on_order);
-    // This read finds the positions that the retries have used up.
+    // On a contiguous log, this read fails if the retries have left gaps between positions.
     subject.read(Position::ZERO);
 }
 
-/// A batch has one result for each entry, in order, and its entries succeed or fail independently.
+/// Checks that a batch of appends returns one result for each entry, in order, even if one of the
+/// entries is already in the log.
 #[doc(alias = "batch_has_one_result_per_entry")]
 pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
     subject.must_append(9, 3);
@@ -106,8 +108,9 @@ pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
     expect_eq(rules::IDEMPOTENT, subject.entries(Position::ZERO).len(), 5);
 }
 
-/// An engine that checks guards refuses an entry whose session or epoch has ended. An entry that is
-/// already in the log stays there, and its append is acknowledged again.
+/// Checks that the log refuses an append whose [`Guard`] names a session or epoch that has ended,
+/// but still acknowledges the retry of an entry that it already has. Does nothing if the engine
+/// does not declare support for guards.
 #[doc(alias = "stale_guard_is_refused")]
 pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     if !subject.log.limits().guards {
@@ -185,8 +188,8 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     );
 }
 
-/// Each limit is exact: an entry beyond it is refused without a trace, and the largest one within
-/// it is accepted.
+/// Checks each size limit of an entry: the log must accept an entry exactly at the limit, and
+/// refuse one just beyond it without writing anything.
 #[doc(alias = "entry_limits_are_exact")]
 pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) {
     expect_eq(

@@ -19,7 +19,8 @@ fn name(name: &str) -> BrokerId {
     }
 }
 
-/// The `counter`-th entry of a session without a registration. It assigns a bundle to a broker.
+/// Returns a small test entry that assigns a bundle to a broker. `session` and `counter` form the
+/// entry's ID, and the session does not have to be registered.
 #[must_use]
 pub fn entry(session: u64, counter: u64) -> Arc<Entry> {
     entry_of(
@@ -28,7 +29,8 @@ pub fn entry(session: u64, counter: u64) -> Arc<Entry> {
     )
 }
 
-/// The `counter`-th entry of its author.
+/// Returns a small test entry by `author` that assigns a bundle to a broker. The author's session
+/// and `counter` form the entry's ID.
 #[must_use]
 pub fn entry_of(author: Holder, counter: u64) -> Arc<Entry> {
     let destination = broker(counter % 3);
@@ -56,7 +58,8 @@ fn bundle() -> BundleId {
     }
 }
 
-/// A limit that every engine enforces.
+/// Test data for one size limit that every engine enforces: an entry at the limit, an entry just
+/// beyond it, and the expected error.
 #[derive(Clone, Debug)]
 pub struct AtLimit {
     /// Why the engine refuses the entry beyond the limit.
@@ -111,7 +114,8 @@ fn free() -> Change {
     }
 }
 
-/// Splits a bundle into this many parts; most of them take three bytes.
+/// Returns a change that splits the test bundle into `parts` bundles. In a large split, most cuts
+/// take three bytes when encoded.
 fn split_into(parts: usize) -> Change {
     let cuts: Vec<u32> = (1..).take(parts - 1).collect();
     let Ok(cuts) = Cuts::new(cuts) else {
@@ -124,7 +128,7 @@ fn split_into(parts: usize) -> Change {
     }
 }
 
-/// An entry that encodes to exactly this many bytes, outside a batch.
+/// Returns an entry whose encoding, outside a batch, has exactly `bytes` bytes.
 fn entry_of_bytes(bytes: usize) -> Arc<Entry> {
     let entry = |parts: usize, name_bytes: usize| {
         let author = Holder::new(name(&"x".repeat(name_bytes)), SessionToken::new(9));

@@ -1,4 +1,4 @@
-//! Checks how long sessions last, in a way that a slow machine cannot fail.
+//! Checks how long sessions last, without false failures on a slow machine.
 //!
 //! Like a broker, a test reads the time before it sends a request. It reads it again after it has
 //! seen the session end. The engine is at fault only if even that span is shorter than the TTL.
@@ -12,13 +12,13 @@ use crate::log::Members;
 use crate::protocol::Config;
 use crate::registry::Error;
 
-/// How often the members are listed during one TTL.
+/// How many times a waiting test reads the member list during one session TTL.
 pub(super) const STEPS_PER_TTL: u32 = 50;
 
 /// After how many TTLs a session must have expired. Late expiry only delays a takeover.
 const EXPIRY_TTLS_MAX: u32 = 4;
 
-/// A session as its broker sees it.
+/// A registered session, with the time from which its broker would count the lease.
 pub(super) struct Lease<'a> {
     subject: &'a Subject,
     pub(super) holder: Holder,
@@ -44,7 +44,8 @@ impl<'a> Lease<'a> {
         self.subject.now().since(self.sent_at) < ttl.mul_f64(1.0 - Config::default().drift)
     }
 
-    /// Checks that the list allows no immediate takeover while the broker would still serve.
+    /// Panics with `rule` if the member list `listed` would allow an immediate takeover while the
+    /// holder of this lease would still serve.
     #[track_caller]
     pub(super) fn expect_no_early_takeover(&self, rule: &str, listed: &Members) {
         let end = listed.end_of(&self.holder);
@@ -60,7 +61,8 @@ impl<'a> Lease<'a> {
         Ok(())
     }
 
-    /// Renews the session. If the test itself was too late for that, it registers again.
+    /// Renews the session. If the test ran so slowly that the lease has already expired, registers
+    /// a new session instead.
     pub(super) fn keep_alive(&mut self) {
         match self.renew() {
             Err(Error::SessionLost { .. }) if !self.is_running() => {
@@ -70,7 +72,8 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// Lets a little time pass, in which this session stays alive and `others` must not end early.
+    /// Advances time by a fraction of the TTL, renews this session, and returns the member list.
+    /// Panics if this session or one of `others` has ended before its lease ran out.
     pub(super) fn step(&mut self, others: &[&Self]) -> Members {
         self.subject
             .advance(self.subject.registry.ttl() / STEPS_PER_TTL);
@@ -83,7 +86,8 @@ impl<'a> Lease<'a> {
         listed
     }
 
-    /// Keeps this session alive until `others` have expired, and passes each list to `check`.
+    /// Keeps this session alive until the sessions of `others` have expired, and passes each member
+    /// list that it reads meanwhile to `check`.
     pub(super) fn outlive(&mut self, others: &[&Self], check: impl Fn(&Members)) {
         self.step_until(others, |listed| {
             check(listed);
@@ -93,7 +97,8 @@ impl<'a> Lease<'a> {
         });
     }
 
-    /// Takes steps until a list shows the expiry that the caller waits for.
+    /// Repeats [`Self::step`] until `has_expired` accepts the member list. Panics if that takes
+    /// more than [`EXPIRY_TTLS_MAX`] TTLs.
     pub(super) fn step_until(&mut self, others: &[&Self], has_expired: impl Fn(&Members) -> bool) {
         let mut steps = 0..EXPIRY_TTLS_MAX * STEPS_PER_TTL;
         expect(

@@ -87,8 +87,9 @@ pub use members_that_drain_or_leave_are_listed_so as whoever_drains_or_leaves_is
 /// Generates a test for each guarantee: `conformance_tests!(subject)`, where `subject()` returns a
 /// new [`Subject`](crate::testing::conformance::Subject) each time.
 ///
-/// Most tests never renew their sessions, and three wait for one to expire. If sessions run in real
-/// time, pass a subject with a long TTL first, and one with a short TTL for those three second.
+/// Most tests never renew their sessions, but three wait for a session to expire. If sessions run
+/// in real time, write `conformance_tests!(subject, expiring)`: `subject()` should have a long TTL,
+/// and `expiring()`, which only those three tests use, a short one.
 #[macro_export]
 macro_rules! conformance_tests {
     ($subject:expr) => {

@@ -1,4 +1,4 @@
-//! What survives when the server is stopped and started again.
+//! Checks that entries, snapshots and leases survive a restart of the engine's server.
 
 use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::{broker, entry};
@@ -14,18 +14,20 @@ use crate::log::{Payload, ReadError, SnapshotError, Tail, TailItem};
 use crate::registry::Error;
 use std::time::Duration;
 
-/// How many leaders try to compact the log, if each one's lease runs out first.
+/// The maximum number of attempts to compact the log. An attempt is repeated with a new leader if
+/// the lease runs out before the snapshot is published.
 const COMPACTIONS_MAX: u64 = 5;
 
-/// How long a quick restart takes. The tool that stops a server may count whole seconds, and take
-/// zero for no limit.
+/// The downtime of the server in the test of a quick restart. It is not shorter, because the tool
+/// that stops a server may count whole seconds, and treat zero as unlimited.
 const QUICK_DOWNTIME: Duration = Duration::from_secs(1);
 
-/// After an outage longer than a session, the same connection works again, nothing acknowledged is
-/// lost, and positions, tokens and epochs continue to grow. The session may have survived or not.
+/// Checks that the engine recovers from an outage longer than the session TTL: existing connections
+/// work again, no acknowledged entry is lost, and positions, session tokens and epochs continue to
+/// grow. A session may survive the outage or end.
 ///
-/// A restart within a lease also keeps the snapshot, allows no early takeover, and leaves no session
-/// without an expiry.
+/// Also checks that a restart shorter than the TTL keeps the snapshot, allows no early takeover,
+/// and leaves no session that never expires.
 pub fn an_outage_longer_than_a_session_loses_nothing(subject: &Subject) {
     check_long_outage(subject);
     check_quick_restart(subject);
@@ -70,7 +72,7 @@ fn check_long_outage(subject: &Subject) {
 fn check_quick_restart(subject: &Subject) {
     let whole = subject.read(Position::ZERO);
     let (mut silent, last) = compact_all(subject);
-    // Its lease now counts from a renewal, which the server may have kept only in memory.
+    // Makes the lease count from a renewal, which the server may have kept only in memory.
     for _ in 0..STEPS_PER_TTL / 10 {
         silent.step(&[]);
     }
@@ -99,7 +101,8 @@ fn check_quick_restart(subject: &Subject) {
     expect_trimmed_or_whole(subject, subject.other(), Position::ZERO, &whole, first);
 }
 
-/// Trims all records. Returns the leader that did it, and the position of the last record.
+/// Elects a leader, which publishes a snapshot and trims all records. Returns the leader's lease,
+/// and the position of the last trimmed record.
 fn compact_all(subject: &Subject) -> (Lease<'_>, Position) {
     for attempt in 1..=COMPACTIONS_MAX {
         let leader = Lease::register(subject, broker(3));
@@ -118,11 +121,11 @@ fn compact_all(subject: &Subject) -> (Lease<'_>, Position) {
     violated("a snapshot can be published within one TTL")
 }
 
-/// Stops the server for a while, and waits until it answers again.
+/// Stops the server for `downtime`, and waits until its registry answers again.
 fn restart(subject: &Subject, downtime: Duration) {
     subject.stop_for(downtime);
-    // An engine may back off for several TTLs of its own clock. Small steps leave most of a lease
-    // to be checked if it does not.
+    // An engine may back off for several TTLs of its own clock. Time advances in small steps, so
+    // that most of the lease is left to check if the engine reconnects sooner.
     for _ in 0..10 * STEPS_PER_TTL {
         if subject.registry.members().is_ok() {
             return;
@@ -135,7 +138,8 @@ fn restart(subject: &Subject, downtime: Duration) {
     );
 }
 
-/// The position of the next entry of a tail that may still have to reconnect.
+/// Waits for the next entry from `tail`, which may first have to reconnect, and returns the entry's
+/// position.
 fn next_entry(subject: &Subject, tail: &mut dyn Tail) -> Position {
     let deadline = BootClock.now().after(2 * TIMEOUT);
     while BootClock.now() < deadline {

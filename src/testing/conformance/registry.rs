@@ -10,12 +10,13 @@ use crate::log::{AppendRefused, Guard, Leader, Members, Metadata, Payload, Sessi
 use crate::registry::{Error, Registration};
 use std::thread;
 
-/// How many calls race with each other, and how often.
+/// The number of concurrent registry calls in a race. Each race is repeated [`RACES`] times.
 const RACERS: u64 = 4;
 const RACES: u32 = 5;
 
-/// Each registration gets a greater token, and ends the earlier session of the same broker. That
-/// session's process may still serve, so its bundles cannot be taken over at once.
+/// Checks that each registration gets a greater session token, and ends the earlier session of the
+/// same broker. The earlier process may still serve, so the member list must not allow an immediate
+/// takeover of its bundles.
 pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     let registry = subject.retrying();
     let replaced = Lease::register(subject, broker(1));
@@ -61,8 +62,8 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     }
 }
 
-/// A session lives for its whole TTL after each renewal, and is never revived once it has ended.
-/// Its leadership ends with it.
+/// Checks that a session lasts a whole TTL after each renewal, expires without renewals, and cannot
+/// be revived afterwards. If the session was the leader, its leadership must end too.
 #[doc(alias = "expired_session_is_never_revived")]
 pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     let registry = subject.retrying();
@@ -121,8 +122,9 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     );
 }
 
-/// `expire` ends a session and its leadership, and lists it as expired. It is idempotent, and spares
-/// newer sessions of the same broker. A registry may instead keep the default, which does nothing.
+/// Checks that `Registry::expire` ends a session and its leadership, and lists the session as
+/// expired. The call must be idempotent, and must not affect newer sessions of the same broker. A
+/// registry that keeps the default implementation, which does nothing, also passes.
 pub fn expire_ends_only_the_given_session(subject: &Subject) {
     let registry = subject.retrying();
     let expire = |session| expect_ok("any session can be expired", registry.expire(session));
@@ -162,7 +164,8 @@ pub fn expire_ends_only_the_given_session(subject: &Subject) {
     expect_recorded(subject);
 }
 
-/// No session is elected while there is a leader, and each election has a greater epoch.
+/// Checks that no session is elected while there is a leader, even if campaigns are concurrent, and
+/// that each election has a greater epoch.
 pub fn there_is_one_leader_at_a_time(subject: &Subject) {
     let registry = subject.retrying();
     let leader = || subject.members().leader();
@@ -207,7 +210,8 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
     }
 }
 
-/// The member list shows what each session has announced, whether it drains, and how it has left.
+/// Checks that the member list shows which sessions are draining, omits those that have left, and
+/// does not misreport how a session ended or what it announced at registration.
 #[doc(alias = "member_list_shows_drain_and_leave")]
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     let registry = subject.retrying();
@@ -253,7 +257,8 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     check_announcements(subject);
 }
 
-/// A registry may drop the protocol version and the metadata, but must not alter them.
+/// Checks the protocol version and the metadata that a session announces at registration. A
+/// registry may omit them from the member list, but must not alter them.
 fn check_announcements(subject: &Subject) {
     let name = broker(4);
     let none = Metadata::default();
@@ -301,8 +306,8 @@ fn check_announcements(subject: &Subject) {
     }
 }
 
-/// If the engine declares that it records membership in the log, the log's payloads yield the
-/// listed members, and tokens and epochs are log positions. On other engines, this checks only that
+/// Checks that replaying the log's membership records yields the registry's sessions and leader, if
+/// the engine declares that it writes such records. On other engines, this checks only that
 /// [`Members::newest`] is not ahead of the log.
 #[doc(alias = "membership_is_recorded_in_the_log")]
 pub fn members_stand_in_the_log(subject: &Subject) {
@@ -344,7 +349,8 @@ fn expect_ended(subject: &Subject, session: SessionToken) {
     }
 }
 
-/// Elects a session after the epoch `previous`, which must have ended according to `rule`.
+/// Elects `session`, checks that its epoch is greater than `previous`, and returns that epoch.
+/// Panics with `rule` if there is still a leader or the election fails.
 #[track_caller]
 fn elect_successor(subject: &Subject, rule: &str, session: SessionToken, previous: Epoch) -> Epoch {
     expect_eq(rule, subject.members().leader(), None);

@@ -8,12 +8,12 @@ use crate::log::{AppendError, AppendRefused, ReadError, SnapshotError, TrimError
 use crate::registry::Error;
 use std::time::Duration;
 
-/// The pause after a failed call.
+/// The pause between retries of a failed call to the engine.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// An error of an engine.
+/// An error of an engine, which can be classified as transient or permanent.
 pub(super) trait Failure {
-    /// Whether the same call may succeed later.
+    /// Returns whether a retry of the failed call may succeed.
     fn is_transient(&self) -> bool;
 }
 
@@ -74,7 +74,7 @@ pub(super) fn retry<T, E: Failure>(
     }
 }
 
-/// The registry of a subject, with retries.
+/// A wrapper around the registry under test that retries calls after transient errors.
 #[derive(Clone, Copy)]
 pub(super) struct RetryingRegistry<'a>(pub(super) &'a Subject);
 
@@ -83,7 +83,9 @@ impl RetryingRegistry<'_> {
         self.0.retry(|| self.0.registry.renew(session))
     }
 
-    /// If the answer to an election was lost, the member list shows who has won.
+    /// Campaigns for leadership, and returns the epoch if `session` is elected. If a retry is not
+    /// elected, consults the member list, because an earlier attempt may have won and lost its
+    /// answer.
     pub(super) fn campaign(self, session: SessionToken) -> Result<Option<Epoch>, Error> {
         let mut attempts = 0;
         let epoch = self.0.retry(|| {

@@ -1,6 +1,7 @@
-//! The rules that the suite checks, as a failure names them.
+//! The rules that the conformance suite checks, as the texts that a failing test prints.
 //!
-//! Each one is documented at its method, and has an engine in `tests/log/contract` that breaks it.
+//! Each rule is documented on the trait method that it applies to, and `tests/log/contract` has an
+//! engine that breaks it.
 
 // Appends
 pub(super) const POSITIONS_POSITIVE: &str = "positions start above zero";

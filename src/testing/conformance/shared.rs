@@ -12,8 +12,9 @@ use std::thread;
 const WRITERS: u64 = 4;
 const ENTRIES: u64 = 25;
 
-/// Writers on separate connections get one order. A reader that follows meanwhile misses nothing,
-/// and an entry that all of them append is in the log once.
+/// Checks that concurrent appends on separate connections form one total order. A reader that
+/// follows the log meanwhile must miss nothing, and an entry that all writers append must be stored
+/// once.
 pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
     let mut tail = subject.tail_on(&*subject.log, Position::ZERO);
     let openings = || {

@@ -9,11 +9,12 @@ use crate::ids::{Epoch, Position};
 use crate::log::SnapshotError;
 use crate::snapshot::BLOCK_BYTES_MAX;
 
-/// More than any gap between two positions of a log under test.
+/// A number of positions that exceeds any gap between two records of a log under test. Adding it to
+/// the last position gives one beyond the end of the log.
 const GAP_MAX: u64 = 1 << 50;
 
-/// The blocks of a snapshot are read back unchanged, whatever they contain, and are never mixed
-/// with those of a newer snapshot.
+/// Checks that the blocks of a snapshot are read back unchanged, whatever they contain, and are
+/// never mixed with those of a newer snapshot.
 pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
     expect_eq(rules::SNAPSHOT_ATOMIC, newest(subject), None);
     let (_, epoch) = subject.lead(&broker(0));
@@ -61,7 +62,8 @@ pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
     }
 }
 
-/// A snapshot is not visible unless it has been committed.
+/// Checks that a snapshot is invisible until it is committed, and that concurrent attempts to write
+/// snapshots do not mix their blocks.
 #[doc(alias = "uncommitted_snapshot_is_invisible")]
 pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
@@ -110,7 +112,8 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
     );
 }
 
-/// The horizon only moves forward, only with the leader's epoch, and never beyond the end of the
+/// Checks that a snapshot is refused unless it has the current leader's epoch, and its horizon (the
+/// first position that it does not cover) is above the previous one and not beyond the end of the
 /// log.
 pub fn the_horizon_only_moves_forward(subject: &Subject) {
     let (leader, epoch) = subject.lead(&broker(0));
@@ -132,7 +135,7 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
         matches!(beyond, Err(SnapshotError::BeyondEnd { wanted, end }) if wanted == far && end > *four),
     );
 
-    // Two attempts at once: the later one changes nothing.
+    // Of two concurrent attempts, the one with the lower horizon commits last, and is refused.
     let late = expect_ok(
         "a leader can begin a snapshot",
         Upload::begin(subject, *two, epoch, &[]),
@@ -179,7 +182,8 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     );
 }
 
-/// The newest snapshot, which must be the same for its writer and for a second process.
+/// Returns the horizon and the blocks of the newest snapshot, or `None` if there is none. Panics if
+/// the writer's connection and a second connection disagree.
 fn newest(subject: &Subject) -> Option<(Position, Vec<Vec<u8>>)> {
     let own = download(subject, &*subject.log);
     expect_eq(

@@ -1,4 +1,4 @@
-//! What storage must do so that a stale owner cannot write.
+//! Checks that an application's storage rejects the writes of a bundle's former owners.
 
 use super::assertions::{expect_ok, violated};
 use super::subject::TIMEOUT;
@@ -8,26 +8,29 @@ use std::error::Error;
 use std::thread;
 use std::time::Duration;
 
-/// How long a write stalls before its commit, unless the successor is done earlier.
+/// The longest time that a test holds a write back before its commit. The write continues earlier
+/// if the competing claim and read have finished.
 const STALL: Duration = Duration::from_secs(3);
 
 const MIDDLE: u32 = 1 << 31;
 
-/// Your storage, reduced to a number for each key, for [`check_storage`].
+/// An adapter through which [`check_storage`] tests your storage, as a map from keys to `u64`
+/// values.
 ///
 /// Implement it with the code that your service uses. Calls come from several threads, so give
 /// each its own connection. Any error counts as a rejection.
 pub trait FencedStorage: Sync {
-    /// What the `acquire` hook does before it reads the bundle.
+    /// Claims the keys of `bundle` with the fencing token `fence`, so that writes with lower tokens
+    /// are rejected. Do what your `acquire` hook does before it reads the bundle.
     ///
     /// # Errors
     ///
-    /// Fails if a higher fencing token has claimed any of its keys.
+    /// Fails if any key of the bundle was claimed with a higher fencing token.
     fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Box<dyn Error>>;
 
-    /// What an owner does after a write whose outcome is unknown, before it reads again. When it
-    /// returns, that write has taken effect or never will. The default repeats the claim, which is
-    /// safe only if the storage never loses one.
+    /// Resolves a write whose outcome is unknown, as an owner must before it reads again. When this
+    /// method returns, the write has either taken effect or never will. The default repeats the
+    /// claim, which is safe only if the storage never loses a claim.
     ///
     /// # Errors
     ///
@@ -36,7 +39,7 @@ pub trait FencedStorage: Sync {
         self.claim(bundle, fence)
     }
 
-    /// The committed value of a key, if it has one.
+    /// Returns the committed value of a key, or `None` if the key has no value.
     fn read(&self, namespace: &Namespace, key: u32) -> Option<u64>;
 
     /// Writes a key as the owner of `bundle`. Call `before_commit` after the fence was checked, at
@@ -76,7 +79,8 @@ pub fn check_storage(storage: &dyn FencedStorage) {
     case("fencing/race").race();
 }
 
-/// Each case has its own namespace and starts with low fences, so namespaces must be independent.
+/// One test of [`check_storage`]. Each test has its own namespace and starts with low fencing
+/// tokens, so the storage must fence each namespace independently.
 struct Case<'a> {
     storage: &'a dyn FencedStorage,
     namespace: Namespace,
@@ -181,7 +185,8 @@ impl Case<'_> {
         self.accepts(&owner, 7);
     }
 
-    /// Stalls a write before its commit, runs `barrier`, and checks that the next read is final.
+    /// Stalls a write before its commit, runs `barrier`, and reads the key. Panics with `rule` if
+    /// the stalled write changes the value after that read. Returns the owner that wrote.
     fn overtake(&self, rule: &str, barrier: impl FnOnce(&Owner)) -> Owner {
         let owner = self.claim(0, u32::MAX, 10);
         let (bundle, fence) = owner.clone();
@@ -211,7 +216,8 @@ impl Case<'_> {
         owner
     }
 
-    /// Owners count from their caches while their successors take over, split and merge.
+    /// Checks that no value of a counter is skipped or issued twice, while owners increment it from
+    /// their caches and their successors concurrently take over, split and merge the bundle.
     fn race(&self) {
         let mut counted: Vec<u64> = thread::scope(|scope| {
             let owners = (1..=12).map(|fence| {

@@ -22,16 +22,18 @@ use std::time::Duration;
 /// How long a test waits for the engine before it fails.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One cluster of an engine. Its log holds only what the engine wrote when it was opened.
+/// The engine under test: the log and the registry of one new cluster. At the start of a test, the
+/// log must hold only what the engine wrote when it was opened.
 pub struct Subject {
     pub(super) log: Arc<dyn EventLog>,
     pub(super) registry: Arc<dyn Registry>,
-    /// The connection of a second process, which is opened at its first read.
+    /// A second connection to the log, which stands for another process. It is opened lazily.
     other: OnceCell<Arc<dyn EventLog>>,
     advance_time: Rc<dyn Fn(Duration)>,
-    /// The sum of all times that `advance_time` and `outage` were asked for.
+    /// The sum of all durations passed to `advance_time` and `outage`.
     advanced: Cell<Duration>,
-    /// Whether one of them has ever returned early, and so sets a clock forward.
+    /// Whether `advance_time` or `outage` has ever returned before its duration had passed in real
+    /// time, which shows that it sets a clock forward instead of sleeping.
     skips_time: Cell<bool>,
     pub(super) connect: Box<dyn Fn() -> Arc<dyn EventLog>>,
     outage: Rc<dyn Fn(Duration)>,
@@ -46,8 +48,8 @@ impl fmt::Debug for Subject {
 }
 
 impl Subject {
-    /// Creates a subject. `advance_time` advances the clock of its sessions and its log by the
-    /// given duration. If they use real time, it sleeps.
+    /// Creates a subject from the log and the registry of a new cluster. `advance_time` must
+    /// advance their clock by the given duration, or sleep that long if they use real time.
     #[must_use]
     pub fn new(
         log: Arc<dyn EventLog>,
@@ -97,7 +99,7 @@ impl Subject {
         self.pass_time(&*self.advance_time, time);
     }
 
-    /// Stops the server for this long, and starts it again.
+    /// Stops the engine's server for `time`, and starts it again.
     pub(super) fn stop_for(&self, time: Duration) {
         self.pass_time(&*self.outage, time);
     }
@@ -111,8 +113,8 @@ impl Subject {
         }
     }
 
-    /// Repeats a call after a transient error. To recover, an engine may need its own time or real
-    /// time, so both pass.
+    /// Retries `call` after transient errors, for up to [`TIMEOUT`]. Pauses advance both the
+    /// engine's clock and real time, because an engine may need either to recover.
     pub(super) fn retry<T, E: Failure>(&self, call: impl FnMut() -> Result<T, E>) -> Result<T, E> {
         let pause = |time| {
             self.advance(time);
@@ -125,7 +127,8 @@ impl Subject {
         RetryingRegistry(self)
     }
 
-    /// The connection that reads what `log` has written.
+    /// Returns the second connection to the log, on which tests read what the first has written.
+    /// Opens it on first use.
     pub(super) fn other(&self) -> &dyn EventLog {
         &**self.other.get_or_init(&self.connect)
     }
@@ -218,7 +221,7 @@ impl Subject {
     }
 }
 
-/// Collects the records before the first `CaughtUp`.
+/// Calls `next` until it returns `CaughtUp`, and returns the records before that.
 pub(super) fn read_to_end(mut next: impl FnMut() -> TailItem) -> Vec<(Position, Payload)> {
     let mut read = Vec::new();
     while let TailItem::Payload { position, payload } = next() {

@@ -1,4 +1,4 @@
-//! The guarantees of tails.
+//! Checks the guarantees of a [`Tail`], the reader that follows a log.
 
 use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::{broker, entry};
@@ -11,13 +11,15 @@ use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
-/// More entries than the usual pages of 1,000 or 1,024 hold.
+/// The number of entries that a new reader has to catch up on. It exceeds the usual page sizes of
+/// 1,000 and 1,024, to test an engine's pagination.
 const BACKLOG: u64 = 1_100;
 
 /// How many appends are in flight while the backlog is written.
 const IN_FLIGHT: usize = 20;
 
-/// How often an idle tail is read before its `live_at` counts as frozen.
+/// How many times a test reads an idle log before it fails because [`Tail::live_at`] has not
+/// advanced.
 const IDLE_READS: u32 = 300;
 
 /// Checks that a log reader that accepts a waker wakes it when the next entry arrives.
@@ -39,7 +41,8 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
                 return;
             }
         }
-        // If the log has kept no waker either, the last wait fails without a timeout.
+        // Once all wakers are dropped, the channel closes. So if the log has not kept the waker,
+        // the last wait fails at once instead of timing out.
         drop(waker);
         let position = subject.must_append(9, counter);
         expect_ok(rules::WAKER, woken.recv_timeout(TIMEOUT));
@@ -47,8 +50,8 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
     }
 }
 
-/// All readers see the same payloads at the same positions, from wherever they begin and whichever
-/// method they call.
+/// Checks that all readers see the same records at the same positions, wherever they start and
+/// whichever method of [`Tail`] they call.
 #[doc(alias = "readers_see_the_same_log")]
 pub fn every_reader_sees_the_same(subject: &Subject) {
     (1..=3).for_each(|n| _ = subject.register(&broker(n)));
@@ -113,8 +116,9 @@ fn replayed_positions(subject: &Subject) -> Vec<Position> {
     }
 }
 
-/// A tail reports once that it has caught up after the last payload, however many there are, and
-/// again after later payloads. While the log is idle, it keeps confirming its connection.
+/// Checks that a [`Tail`] returns `CaughtUp` exactly once each time it reaches the end of the log,
+/// and not before the end of a long backlog. Also checks that [`Tail::live_at`] advances while the
+/// log is idle.
 #[doc(alias = "tail_reports_caught_up")]
 pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     let first = subject.must_append(9, 1);
@@ -152,7 +156,8 @@ fn expect_entry(subject: &Subject, tail: &mut dyn Tail, position: Position, coun
     );
 }
 
-/// Returns the position at which the tail says that the log continues.
+/// Checks that `tail` returns `CaughtUp` exactly once, with a next position above `last`, and
+/// returns that position.
 #[track_caller]
 fn expect_caught_up(subject: &Subject, tail: &mut dyn Tail, last: Position) -> Position {
     let TailItem::CaughtUp { next } = subject.next_item(tail) else {
@@ -167,7 +172,8 @@ fn expect_caught_up(subject: &Subject, tail: &mut dyn Tail, last: Position) -> P
     next
 }
 
-/// Waits until `live_at` advances. That may take both the engine's time and real time.
+/// Reads an idle log until [`Tail::live_at`] advances, and panics if it does not. Both the engine's
+/// clock and real time advance meanwhile, because an engine may need either.
 fn expect_confirmation(subject: &Subject, tail: &mut dyn Tail) {
     let before = tail.live_at();
     let pause = TIMEOUT / IDLE_READS;

@@ -1,4 +1,4 @@
-//! What other processes see of a trim: those that have fallen behind, and those that join later.
+//! Checks how trimming the log affects readers that have fallen behind or that join later.
 
 use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::broker;
@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 pub(super) const BLOCK: &[u8] = b"all below";
 
-/// Nothing above the horizon is trimmed, and a new process can continue from the snapshot. A reader
-/// that asks for trimmed positions, initially or later, gets an error. No reader silently skips
-/// entries.
+/// Checks that a trim removes only records that a snapshot covers, and that a new process can
+/// continue from that snapshot. A reader that needs removed records, when it starts or later, must
+/// get [`ReadError::Trimmed`] and never silently skip them.
 #[doc(alias = "lagging_reader_gets_trimmed_error")]
 pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let append = |counter| subject.must_append(9, counter);
     let mut positions = vec![append(1)];
-    // These readers stop before the log grows, so no page of theirs can hold what is trimmed.
+    // These readers stop before the log grows, so they cannot have buffered the later entries.
     let paused = [0, 1, usize::MAX].map(|items| PausedReader::after(subject, items));
     let paused_until_empty = PausedReader::after(subject, usize::MAX);
     positions.extend((2..=40).map(append));
@@ -77,8 +77,8 @@ pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     paused_until_empty.resume(subject, &whole, Position::new(u64::MAX));
 }
 
-/// Does what a new broker does: connects, loads the snapshot, and reads the records after it.
-/// `rule` requires that the snapshot has this horizon.
+/// Connects, loads the snapshot and returns the records after it, as a new broker would. Panics
+/// with `rule` unless the snapshot has the expected `horizon` and contents.
 pub(super) fn join(subject: &Subject, rule: &str, horizon: Position) -> Vec<(Position, Payload)> {
     let log = (subject.connect)();
     expect_eq(rules::SAME_ID, log.id(), subject.log.id());
@@ -91,8 +91,9 @@ pub(super) fn join(subject: &Subject, rule: &str, horizon: Position) -> Vec<(Pos
     subject.read_tail(&mut *expect_ok(rules::TRIM_KEEPS_RECORDS, tail))
 }
 
-/// Opens a tail below the horizon. `whole` has the records from before the trim, of which those from
-/// `kept` on must be retained.
+/// Checks that reading from the trimmed position `from` either fails with `Trimmed` or skips no
+/// record. `whole` has the records from before the trim, of which those from `kept` on must be
+/// retained.
 pub(super) fn expect_trimmed_or_whole(
     subject: &Subject,
     log: &dyn EventLog,
@@ -118,7 +119,7 @@ fn starting_at(records: &[(Position, Payload)], from: Position) -> &[(Position, 
         .1
 }
 
-/// The tail of a process that does not read for a while.
+/// A log reader on its own connection that stops reading while the log grows and is trimmed.
 struct PausedReader {
     tail: Box<dyn Tail>,
     next: Position,
@@ -126,7 +127,8 @@ struct PausedReader {
 }
 
 impl PausedReader {
-    /// Reads this many items from the start, or until it has caught up.
+    /// Opens a reader at the start of the log, and pauses it after `items` records or when it has
+    /// caught up.
     fn after(subject: &Subject, items: usize) -> Self {
         let connection = (subject.connect)();
         let mut next = Position::ZERO;
@@ -144,7 +146,8 @@ impl PausedReader {
         }
     }
 
-    /// Expects all remaining records of `whole`, or `Trimmed` in place of one.
+    /// Resumes reading, and checks that the reader gets the remaining records of `whole` in order,
+    /// unless it fails with `Trimmed` at a horizon no higher than `kept`.
     fn resume(mut self, subject: &Subject, whole: &[(Position, Payload)], kept: Position) {
         let rule = rules::TRIMMED_IS_REPORTED;
         for expected in starting_at(whole, self.next) {

@@ -14,7 +14,8 @@ pub(super) struct Upload<'a> {
     horizon: Position,
     epoch: Epoch,
     blocks: Vec<&'a [u8]>,
-    /// The current attempt, and how many blocks it has.
+    /// The sink of the current attempt to write the snapshot, and the number of blocks written to
+    /// it. `None` if a new attempt has to be started.
     attempt: Option<(Box<dyn SnapshotSink>, usize)>,
 }
 
@@ -48,7 +49,7 @@ impl<'a> Upload<'a> {
         let is_new = before.is_none_or(|source| source.horizon() < self.horizon);
         let mut may_be_committed = false;
         subject.retry(|| match self.flush().and_then(|sink| sink.commit()) {
-            // Only the answer to an earlier attempt was lost.
+            // An earlier attempt has committed this snapshot, but its answer was lost.
             Err(SnapshotError::Stale { committed, .. })
                 if may_be_committed && committed == self.horizon =>
             {
@@ -61,7 +62,8 @@ impl<'a> Upload<'a> {
         })
     }
 
-    /// Takes the current attempt or starts one, and writes the blocks that it lacks.
+    /// Writes the blocks that the current attempt to upload the snapshot still lacks, starting a
+    /// new attempt if there is none, and returns its sink.
     fn flush(&mut self) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
         let (mut sink, written) = match self.attempt.take() {
             Some(attempt) => attempt,
@@ -94,7 +96,8 @@ pub(super) fn compact(subject: &Subject, horizon: Position, epoch: Epoch, blocks
     );
 }
 
-/// The horizon and the blocks of the newest snapshot.
+/// Reads the newest snapshot, and returns its horizon and its blocks, or `None` if the log has no
+/// snapshot.
 pub(super) fn download(subject: &Subject, log: &dyn EventLog) -> Option<(Position, Vec<Vec<u8>>)> {
     let read = subject.retry(|| {
         let Some(mut source) = log.snapshot()? else {
