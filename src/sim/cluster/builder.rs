@@ -131,7 +131,8 @@ impl Builder {
         self.hooks_of(broker.clone(), make).broker(broker)
     }
 
-    /// Sets the hooks of a broker, which may start later.
+    /// Sets the function that creates a broker's handler, without starting that broker with the
+    /// cluster.
     pub(in crate::sim) fn hooks_of<H: OwnershipHandler>(
         mut self,
         broker: BrokerId,
@@ -142,9 +143,10 @@ impl Builder {
         self
     }
 
-    /// Like [`handled_by`](Self::handled_by), for async hooks. There is no runtime, so a hook fails
-    /// unless it completes on its first poll. One that a [fault](super::HookFault) stalls is
-    /// dropped when it is overdue, as in a channel.
+    /// Adds a broker with your own async hooks. `make` creates a new handler for each process of
+    /// this broker. There is no runtime, so a hook fails unless it completes on its first poll. A
+    /// hook that a [fault](super::HookFault) stalls is cancelled after its timeout, as on a real
+    /// broker.
     pub fn handled_async_by<H: AsyncHandler>(
         self,
         broker: BrokerId,
@@ -154,16 +156,18 @@ impl Builder {
             .handled_by(broker, move || inline_handler(make()))
     }
 
-    /// Adds a broker with [jobs](channel::Builder::run). For each of its processes, `configure`
-    /// receives a channel's builder and a runtime, and sets the jobs, their claim, a handler and
-    /// the namespaces that it serves. Other settings of that builder have no effect.
+    /// Adds a broker with [jobs](channel::Builder::run). For each process of the broker,
+    /// `configure` receives a channel's builder and a function that spawns tasks on a simulated
+    /// runtime. It may set the jobs, their `claim_with` function, a handler, and the namespaces
+    /// that the broker serves. Other settings of that builder have no effect.
     ///
     /// The runtime polls a task within 10 ms of virtual time after it is woken. So tasks and hooks
     /// may yield, or await channels and locks, but no timers or I/O of another runtime.
     ///
     /// # Panics
     ///
-    /// When the process starts, if [`start`](channel::Builder::start) would refuse the builder.
+    /// Panics when the broker's process starts, if [`start`](channel::Builder::start) would refuse
+    /// the configured builder.
     ///
     /// # Examples
     ///
@@ -200,7 +204,7 @@ impl Builder {
         self.with_async_hooks(broker.clone()).broker(broker)
     }
 
-    /// Adds the workers of these jobs.
+    /// Adds a broker for each worker in `jobs`, configured to run that worker's jobs.
     pub(super) fn with_jobs(mut self, jobs: Jobs) -> Self {
         for worker in jobs.workers() {
             let name = worker.clone();
@@ -225,7 +229,7 @@ impl Builder {
         self
     }
 
-    /// Makes a broker drop its overdue hooks.
+    /// Treats a broker's hooks as async, so that they are cancelled when they exceed their timeout.
     pub(super) fn with_async_hooks(mut self, broker: BrokerId) -> Self {
         self.async_brokers.insert(broker);
         self
@@ -251,7 +255,8 @@ impl Builder {
         self
     }
 
-    /// Sets whether the log checks sessions and epochs. Default: [`Guards::Checked`].
+    /// Sets whether the log refuses appends whose session or epoch has ended.
+    /// Default: [`Guards::Checked`].
     pub fn guards(mut self, guards: Guards) -> Self {
         self.guards = guards;
         self
@@ -286,7 +291,7 @@ impl Builder {
         self
     }
 
-    /// Sets how often the leader compacts. Default: never.
+    /// Sets the range of the random interval at which the leader compacts the log. Default: never.
     pub fn compactions(mut self, every: Span) -> Self {
         self.compactions = Some(every);
         self
@@ -310,14 +315,16 @@ impl Builder {
         self
     }
 
-    /// Sets [`predecessor_is_gone`](crate::channel::Builder::predecessor_is_gone) for each process
-    /// whose predecessor has exited. Default: never set.
+    /// Simulates a supervisor that tells a new process when all earlier processes of its broker
+    /// have exited, by setting
+    /// [`predecessor_is_gone`](crate::channel::Builder::predecessor_is_gone). Default: never set.
     pub const fn supervised(mut self) -> Self {
         self.is_supervised = true;
         self
     }
 
-    /// Puts a broker on a host, where other processes can prove its death.
+    /// Puts a broker on the host with the number `host`. Other processes on that host can detect
+    /// the broker's exit, and expire its session early.
     pub(super) fn on_host(mut self, broker: BrokerId, host: u64) -> Self {
         self.witnesses.set_host(broker, host);
         self
@@ -345,7 +352,7 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// [`Failure`] if the log is not empty or cannot be read.
+    /// [`Failure`] if the log cannot be opened, or cannot be read from its start.
     pub fn build(mut self) -> Result<SimulatedCluster, Box<Failure>> {
         if !self.has_health_checks
             && let Some(faults) = &mut self.faults
@@ -438,7 +445,7 @@ impl Builder {
         }
     }
 
-    /// The failure of a cluster that could not start.
+    /// Wraps `violation` in a failure at time zero, for a cluster that could not start.
     pub(super) fn failure(&self, violation: Violation) -> Box<Failure> {
         Box::new(Failure {
             seed: self.seed,

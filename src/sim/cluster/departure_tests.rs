@@ -1,4 +1,5 @@
-//! Brokers that leave together, each with its own placement, on a log with delays.
+//! Tests that brokers that leave together do not overfill a new broker, although each has its own
+//! placement and reads the log late.
 
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange};
 use crate::planner::Strategy;
@@ -15,7 +16,8 @@ fn node(number: usize) -> BrokerId {
     format!("node-{number:02}").parse().unwrap()
 }
 
-/// Evenly filled brokers, which read an entry up to `lag` ms after it was written.
+/// Builds a cluster whose brokers own equally many bundles, and read an entry up to `lag` ms after
+/// it was written.
 fn even_cluster(seed: u64, strategy: Strategy, lag: u64) -> SimulatedCluster {
     let delays = Delays {
         tail: Span::millis(1, lag),

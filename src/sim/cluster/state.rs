@@ -18,7 +18,8 @@ use crate::ids::BundleId;
 use crate::protocol::Ticket;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A whole cluster in virtual time, from one seed.
+/// A deterministic simulation of a cluster, in virtual time and on one thread. Its brokers run the
+/// real protocol, and all randomness comes from one seed.
 ///
 /// # Examples
 ///
@@ -67,20 +68,21 @@ pub struct SimulatedCluster {
     pub(super) compaction: Compaction,
     pub(super) registers: Registers,
     pub(super) counters: Counters,
-    /// The settings of the workload; `None` once it has ended.
+    /// The settings of the workload; `None` if there is none, or it has ended.
     pub(super) workload: Option<Workload>,
-    /// The bundles that processes have opened in `prepare`, if they do that.
+    /// The bundles that each process has opened in `prepare`, and whose `acquire` therefore takes
+    /// no time. `None` if processes open bundles only in `acquire`.
     pub(super) opened: Option<BTreeSet<(NodeId, BundleId)>>,
     /// Whether each new process places all free bundles.
     pub(super) places_at_startup: bool,
     /// The requests whose outcome a test may ask for.
     pub(super) requests: BTreeMap<Ticket, RequestState>,
-    /// The command that repeats this run.
+    /// The command line that reproduces this run, if one was set on the builder.
     pub(super) repeat: Option<String>,
     pub(super) event_count: u64,
 }
 
-/// A request to a broker.
+/// The outcome and the end time of a request to a broker. Both are `None` while it is pending.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RequestState {
     pub(super) outcome: Option<Outcome>,

@@ -1,4 +1,4 @@
-//! What a simulation consists of: time, randomness, the log, the registry and the processes.
+//! The shared state of a simulation: time, randomness, the log, the registry and the processes.
 
 use super::broker::network::{Delays, Engine, Guards};
 use super::broker::node::{Node, ProcessState};
@@ -24,13 +24,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest time from the wake-up of a task to its poll. A task that keeps yielding must let
-/// time pass.
+/// The longest virtual time from the wake-up of a task to its poll. It is not zero, because a task
+/// that keeps yielding would otherwise stop time.
 const POLL_DELAY: Duration = Duration::from_millis(10);
 
 /// The state that the faults and the workload act on, and that the checkers read.
 ///
-/// Its methods schedule events but never step a protocol, so no step can escape the checkers.
+/// Methods of this type schedule events, but never step a broker's protocol, so no step can bypass
+/// the invariant checkers.
 #[derive(Debug)]
 pub(in crate::sim) struct World {
     pub(super) seed: u64,
@@ -50,10 +51,11 @@ pub(in crate::sim) struct World {
     pub(super) nodes: Vec<Node>,
     /// The newest process of each broker.
     pub(super) brokers: BTreeMap<BrokerId, NodeId>,
-    /// The brokers whose hooks are async, so that an overdue one can be dropped.
+    /// The brokers whose hooks are async, and so can be cancelled when they exceed their timeout.
     pub(super) async_brokers: BTreeSet<BrokerId>,
     pub(super) handlers: Handlers,
-    /// The pool of the simulated application; `None` if its hooks compete for nothing.
+    /// The settings of the connection pool that the hooks of each process share; `None` if hooks
+    /// need no connection.
     pub(super) pool: Option<HookPool>,
     pub(super) jobs: Jobs,
     pub(super) upgrade: Upgrade,
@@ -67,9 +69,9 @@ pub(in crate::sim) struct World {
 #[derive(Debug)]
 pub(super) enum Placements {
     Random,
-    /// All brokers share one, and so know each other's choices at once.
+    /// All brokers share one placement, and so know each other's choices at once.
     Shared(Shared),
-    /// Each has the default placement of a strategy.
+    /// Each broker has its own instance of the given strategy's default placement.
     #[cfg(test)]
     OnePerBroker(crate::planner::Strategy),
 }
@@ -88,10 +90,11 @@ impl Placements {
     }
 }
 
-/// The protocol versions of the brokers.
+/// The protocol versions that brokers announce, and the progress of a rolling upgrade.
 #[derive(Debug)]
 pub(super) struct Upgrade {
-    /// The protocol version that upgraded brokers announce; `None` for legacy brokers.
+    /// The protocol version that upgraded brokers announce. With `None`, they announce version 1
+    /// and behave like those of `Channel::builder`.
     pub(super) rules: Option<u32>,
     /// The interval between upgrades of brokers; `None` if there is no upgrade.
     pub(super) every: Option<Span>,
@@ -100,7 +103,8 @@ pub(super) struct Upgrade {
 }
 
 impl Upgrade {
-    /// Brokers that announce no protocol version behave like those of `Channel::builder`.
+    /// Returns the behaviour of upgraded brokers: the current one if a protocol version is set, and
+    /// otherwise the legacy behaviour of `Channel::builder`.
     pub(super) const fn behavior(&self) -> Behavior {
         match self.rules {
             Some(_) => Behavior::CURRENT,
@@ -110,22 +114,22 @@ impl Upgrade {
 }
 
 impl World {
-    /// The true time, which no broker's clock shows exactly.
+    /// Returns the true virtual time. Each broker's clock differs from it by an offset and a drift.
     pub(in crate::sim) fn now(&self) -> Tick {
         self.queue.now()
     }
 
-    /// The ownership table according to the whole log.
+    /// Returns the ownership table after all entries of the log.
     pub(in crate::sim) fn table(&self) -> &Table {
         &self.history.table
     }
 
-    /// The members according to the whole log.
+    /// Returns the sessions and the leader after all records of the log.
     pub(in crate::sim) fn members(&self) -> &Members {
         &self.history.members
     }
 
-    /// The running brokers, in order.
+    /// Returns the brokers that are neither down nor paused, sorted by name.
     pub(in crate::sim) fn running_brokers(&self) -> impl Iterator<Item = &BrokerId> {
         self.brokers
             .iter()
@@ -133,7 +137,7 @@ impl World {
             .map(|(broker, _)| broker)
     }
 
-    /// All processes that ever ran.
+    /// Returns the IDs of all processes, including those that have ended.
     pub(in crate::sim) fn node_ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         (0..self.nodes.len()).map(NodeId)
     }
@@ -146,7 +150,7 @@ impl World {
         self.nodes.get_mut(id.0).expect("nodes are never removed")
     }
 
-    /// The process of a broker, if it runs.
+    /// Returns the newest process of a broker, or `None` if the broker is down or paused.
     pub(in crate::sim) fn running(&self, broker: &BrokerId) -> Option<NodeId> {
         let id = *self.brokers.get(broker)?;
         (self.node(id).state == ProcessState::Running).then_some(id)
@@ -160,7 +164,7 @@ impl World {
         running.collect()
     }
 
-    /// The first process that believes it is the leader.
+    /// Returns the oldest running process that believes it is the leader, if there is one.
     pub(in crate::sim) fn leader(&self) -> Option<NodeId> {
         let mut nodes = self.nodes.iter();
         let leads =
@@ -193,19 +197,20 @@ impl World {
         self.node(id).is_old_version && self.rules_are_raised()
     }
 
-    /// Whether any running process is too old for the log's protocol version.
+    /// Returns whether any running or paused process is too old for the log's protocol version.
     pub(in crate::sim) fn any_is_outdated(&self) -> bool {
         let mut ids = self.node_ids();
         ids.any(|id| self.node(id).state != ProcessState::Ended && self.is_outdated(id))
     }
 
-    /// Whether the disk has no fault.
+    /// Returns whether the log's disk currently has no fault, or the log is not on a simulated
+    /// disk.
     pub(in crate::sim) fn disk_is_healthy(&self) -> bool {
         let disk = self.disk.as_ref();
         disk.is_none_or(|disk| disk.faulty_until <= self.now())
     }
 
-    /// Frees the disk's space again.
+    /// Ends a full-disk fault, so that the log's files can grow again.
     pub(in crate::sim) fn free_disk_space(&mut self) {
         if let Some(disk) = &mut self.disk {
             disk.storage.set_capacity(None);
@@ -254,7 +259,8 @@ impl World {
         }
     }
 
-    /// Schedules the application of a process at a true time, unless an earlier run is scheduled.
+    /// Schedules a poll of a process's async tasks at the simulation time `at`, unless one is
+    /// already scheduled by then.
     pub(in crate::sim) fn schedule_application(&mut self, id: NodeId, at: Tick) {
         if let Some(application) = self.handlers.applications.get_mut(&id)
             && application.runs_at.is_none_or(|runs_at| at < runs_at)
@@ -264,7 +270,8 @@ impl World {
         }
     }
 
-    /// Schedules the applications with a task that was woken, perhaps by the test.
+    /// Schedules a poll for each process with an async task that was woken, possibly by the test
+    /// itself.
     pub(in crate::sim) fn schedule_woken_applications(&mut self) {
         let applications = self.handlers.applications.iter();
         let woken =
@@ -274,7 +281,8 @@ impl World {
         }
     }
 
-    /// How long a write takes to reach storage. Some arrive after their broker has lost the bundle.
+    /// Draws how long a write takes to reach storage. One in twenty takes up to six session TTLs,
+    /// and so may arrive after its broker has lost the bundle.
     pub(in crate::sim) fn draw_write_delay(&mut self) -> Duration {
         if self.rng.per_mille(50) {
             let max = self.config.session_ttl * 6;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Starts or restarts a broker, unless it is running.
+    /// Starts or restarts a broker, unless its process is running or paused.
     pub fn add_broker(&mut self, broker: &BrokerId) {
         let process = self.world.brokers.get(broker);
         if process.is_none_or(|id| self.world.node(*id).state == ProcessState::Ended) {
@@ -24,7 +24,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Kills a broker. Messages that it had not sent are lost.
+    /// Kills a broker's process without calling its `release` hooks. Its unanswered requests are
+    /// lost.
     pub fn crash(&mut self, broker: &BrokerId) {
         if let Some(&id) = self.world.brokers.get(broker) {
             self.end_node(id, "crashes");
@@ -37,21 +38,23 @@ impl SimulatedCluster {
         self.start_node(broker);
     }
 
-    /// Pauses a broker for a while, without it noticing.
+    /// Freezes a running broker's process for `time`. Its clock keeps running, and its messages
+    /// wait until it resumes.
     pub fn pause(&mut self, broker: &BrokerId, time: Duration) {
         if let Some(id) = self.world.running(broker) {
             self.world.pause_node(id, time);
         }
     }
 
-    /// Starts a second process with a broker's name, and pauses the first one for a while. The
-    /// first one resumes as a zombie whose session has ended.
+    /// Pauses a broker's process for `time`, and starts a second process with the same name. The
+    /// new registration ends the session of the first process, which resumes as a zombie.
     pub fn replace(&mut self, broker: &BrokerId, time: Duration) {
         self.pause(broker, time);
         self.start_node(broker);
     }
 
-    /// Shuts a broker down gracefully, with the timeout `limit`.
+    /// Begins a graceful shutdown of a running broker, with the timeout `limit`. Advance time to
+    /// let it complete.
     pub fn close(&mut self, broker: &BrokerId, limit: Duration) {
         if let Some(id) = self.world.running(broker) {
             let deadline = self.world.node(id).clock.local(self.now()).after(limit);
@@ -68,14 +71,15 @@ impl SimulatedCluster {
         }
     }
 
-    /// Replaces a broker's constraints.
+    /// Replaces the placement constraints of a running broker.
     pub fn constrain(&mut self, broker: &BrokerId, constraints: Constraints) {
         if let Some(id) = self.world.running(broker) {
             self.deliver(id, protocol::Event::Constrain(Box::new(constraints)));
         }
     }
 
-    /// Cuts a broker off from the registry for a while.
+    /// Cuts a broker off from the registry for `time`. None of its calls is answered, although
+    /// about one in eight still reaches the registry.
     pub fn cut_registry(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.world.running(broker) {
@@ -83,7 +87,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Partitions a broker from the log for a while: it reads nothing, and its appends are lost.
+    /// Partitions a broker from the log for `time`: it reads nothing, and its appends are lost.
     /// Messages in flight still arrive.
     pub fn cut_log(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
@@ -104,13 +108,14 @@ impl SimulatedCluster {
             let node = self.world.node_mut(id);
             node.clock.jump(by);
             node.clock_has_jumped = true;
-            // Its wake-up was scheduled by the clock before the jump.
+            // The process's wake-up was scheduled by its clock before the jump.
             node.wakes_at = None;
             self.world.schedule_wake(id);
         }
     }
 
-    /// Loses most of a broker's appends, or their answers, for a while.
+    /// Makes four in five of a broker's appends fail for `time`, at random: the append is lost or
+    /// refused, or its answer is lost.
     pub fn lose_appends(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.world.running(broker) {
@@ -118,7 +123,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Delays the delivery of log entries to a broker for a while.
+    /// Makes log entries take 200 times as long to reach a broker, for `time`.
     pub fn slow_tail(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.world.running(broker) {
@@ -126,7 +131,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// Delivers duplicate log entries to a broker for a while, immediately or out of order.
+    /// Delivers duplicate log entries to a broker for `time`, immediately or out of order.
     pub fn repeat_tail(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
         if let Some(id) = self.world.running(broker) {
@@ -134,7 +139,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Expires a broker's session early, without notifying the broker.
+    /// Ends a broker's session in the registry before its lease expires, without notifying the
+    /// broker.
     pub fn end_session(&mut self, broker: &BrokerId) {
         if let Some(session) = self.members().session_of(broker) {
             // If this write fails, the session expires later.
@@ -143,12 +149,14 @@ impl SimulatedCluster {
         }
     }
 
-    /// Sets how a broker's hooks behave from now on, in all its processes.
+    /// Sets the duration and the failure rate of a broker's hooks, also after restarts, until
+    /// [`end_faults`](Self::end_faults).
     pub fn set_hooks(&mut self, broker: &BrokerId, plan: HookPlan) {
         self.faults.set_hook_plan(broker, plan);
     }
 
-    /// Appends an entry from an author that is not a broker of this cluster.
+    /// Appends an entry directly to the log, as an external writer would, without delay and without
+    /// a check of its session or epoch by the log.
     pub fn append(&mut self, entry: Entry) -> AppendResult {
         let append = Append {
             entry: Arc::new(entry),
@@ -159,8 +167,9 @@ impl SimulatedCluster {
         result
     }
 
-    /// Ends all faults and injects no new ones. Crashed brokers restart as scheduled, and paused
-    /// ones resume.
+    /// Ends all faults and injects no new ones. Paused brokers resume, and those that a random
+    /// fault has crashed restart as scheduled. A broker killed with [`crash`](Self::crash) stays
+    /// down.
     pub fn end_faults(&mut self) {
         Injector::new(self).end_cluster_faults();
         self.world.jobs.repair();
@@ -178,8 +187,8 @@ impl SimulatedCluster {
         self.faults.add_hook_fault(&mut self.world, fault);
     }
 
-    /// Makes the application's storage unreachable for a while: all hooks of all brokers fail, and
-    /// so do the writes of simulated counters.
+    /// Makes the application's storage unreachable for `time`: all hooks of all brokers fail, and
+    /// so do the writes of the simulated application's counters.
     pub fn cut_storage(&mut self, time: Duration) {
         self.faults.add_storage_outage(&mut self.world, time);
     }

@@ -5,12 +5,13 @@ use crate::sim::cluster::checkers::Violation;
 use std::fmt;
 use std::time::Duration;
 
-/// A run that violated an invariant.
+/// The error of a simulation that violated an invariant, with its trace and what is needed to
+/// reproduce it.
 #[derive(Clone)]
 pub struct Failure {
     /// The seed of the run.
     pub seed: u64,
-    /// How many events were processed before.
+    /// The number of events that the simulation had processed when the failure was reported.
     pub step: u64,
     /// When the failure was noticed, in virtual time.
     pub at: Tick,
@@ -40,7 +41,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// As [`fmt::Display`], so that a test that unwraps prints readable text.
+/// Formats the failure like [`fmt::Display`], so that a test that unwraps prints readable text.
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

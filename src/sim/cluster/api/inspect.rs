@@ -14,13 +14,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl SimulatedCluster {
-    /// The ownership table according to the whole log.
+    /// Returns the ownership table after all entries of the log. A broker's own table may lag
+    /// behind it.
     #[must_use]
     pub fn table(&self) -> &Table {
         self.world.table()
     }
 
-    /// The members according to the whole log.
+    /// Returns the sessions and the leader after all records of the log. A broker's own member list
+    /// may lag behind.
     #[must_use]
     pub fn members(&self) -> &Members {
         self.world.members()
@@ -38,7 +40,7 @@ impl SimulatedCluster {
         self.world.history.table.next()
     }
 
-    /// The protocol state of a broker, if it is running.
+    /// Returns a broker's protocol state machine, or `None` if the broker is down or paused.
     #[must_use]
     pub fn protocol(&self, broker: &BrokerId) -> Option<&Protocol> {
         self.world
@@ -46,7 +48,7 @@ impl SimulatedCluster {
             .map(|id| &self.world.node(id).protocol)
     }
 
-    /// The time on the clock of a running broker.
+    /// Returns the time on a broker's own clock, or `None` if the broker is down or paused.
     #[must_use]
     pub fn clock_of(&self, broker: &BrokerId) -> Option<Tick> {
         Some(
@@ -57,7 +59,7 @@ impl SimulatedCluster {
         )
     }
 
-    /// The running brokers, in order.
+    /// Returns the brokers that are neither down nor paused, sorted by name.
     pub fn running_brokers(&self) -> impl Iterator<Item = &BrokerId> {
         self.world.running_brokers()
     }
@@ -104,14 +106,14 @@ impl SimulatedCluster {
         self.event_count
     }
 
-    /// The number of writes that storage accepted, and of writes from former owners that it
-    /// rejected.
+    /// Returns two counts of simulated clients' writes: those that storage accepted, and those that
+    /// it rejected because they came from a former owner. Increments of counters are not included.
     #[must_use]
     pub fn writes(&self) -> (u64, u64) {
         (self.registers.written, self.registers.refused)
     }
 
-    /// Whether a broker accepts commands.
+    /// Returns whether a broker is running and accepts commands.
     #[must_use]
     pub fn is_ready(&self, broker: &BrokerId) -> bool {
         self.world.running(broker).is_some_and(|id| {
@@ -120,7 +122,8 @@ impl SimulatedCluster {
         })
     }
 
-    /// The owner of a bundle according to the whole log.
+    /// Returns the owner of a bundle after all entries of the log, or `None` if the bundle is not
+    /// in the state `Owned`.
     #[must_use]
     pub fn owner(&self, bundle: &BundleId) -> Option<&BrokerId> {
         match &self.table().get(bundle)?.record {
@@ -129,15 +132,16 @@ impl SimulatedCluster {
         }
     }
 
-    /// The current result of a broker's [`is_mine`](crate::channel::Channel::is_mine), or `None` if
-    /// the broker is not running.
+    /// Returns what a broker's [`is_mine`](crate::channel::Channel::is_mine) currently says about
+    /// `bundle`, or `None` if the broker is down or paused.
     #[must_use]
     pub fn mine(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Mine> {
         let node = self.world.node(self.world.running(broker)?);
         Some(node.protocol.is_mine(node.clock.local(self.now()), bundle))
     }
 
-    /// How often each kind of fault has been injected.
+    /// Returns how many times each kind of fault was injected at random. Faults that a test injects
+    /// through methods are not counted.
     #[must_use]
     pub fn fault_counts(&self) -> &BTreeMap<FaultKind, u64> {
         self.faults.counts()

@@ -14,15 +14,17 @@ impl SimulatedCluster {
     ///
     /// # Errors
     ///
-    /// [`Failure`] if it is not quiescent within [`quiet_limit`](Self::quiet_limit).
+    /// [`Failure`] if an invariant is violated, or the cluster is not quiescent within
+    /// [`quiet_limit`](Self::quiet_limit). That limit is extended by the backoff of bundles that
+    /// have crashed their brokers.
     pub fn quiesce(&mut self) -> Result<(), Box<Failure>> {
         self.end_workload();
         self.end_faults();
         self.wait_until_quiescent(&mut |_| {}).map(|_| ())
     }
 
-    /// The time within which a cluster without faults and workload must become quiescent: requests
-    /// complete, orphaned bundles get an owner, and closed brokers restart.
+    /// Returns the time within which a cluster without faults and workload must become quiescent:
+    /// requests complete, orphaned bundles get an owner, and closed brokers restart.
     #[must_use]
     pub fn quiet_limit(&self) -> Duration {
         let orphans = Orphans::bound(&self.world.config);
@@ -33,7 +35,8 @@ impl SimulatedCluster {
     }
 
     /// Waits until the cluster has been quiescent for long enough that the leader has checked every
-    /// bundle again.
+    /// bundle again. Returns how long it took to become quiescent. Calls `observe` after each
+    /// event.
     pub(in crate::sim) fn wait_until_quiescent(
         &mut self,
         observe: &mut dyn FnMut(&Self),

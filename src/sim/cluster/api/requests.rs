@@ -12,12 +12,14 @@ use crate::sim::cluster::state::{RequestState, SimulatedCluster};
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Sends a request to a broker, with the configured timeout.
+    /// Sends a request to a broker, with the configured timeout, without advancing time. Pass the
+    /// returned ticket to [`outcome`](Self::outcome) to get the result.
     pub fn ask(&mut self, broker: &BrokerId, request: Request) -> Ticket {
         self.ask_within(broker, request, None)
     }
 
-    /// Sends a request to a broker, with the timeout `limit`, or else the configured one.
+    /// Sends a request to a broker, with the timeout `limit`, or the configured one if that is
+    /// `None`. Pass the returned ticket to [`outcome`](Self::outcome) to get the result.
     pub fn ask_within(
         &mut self,
         broker: &BrokerId,
@@ -38,7 +40,8 @@ impl SimulatedCluster {
         ticket
     }
 
-    /// Sends a forced command to a broker, or one that suspends or resumes a bundle.
+    /// Asks a broker to force a transfer or unload of `bundle`, or to suspend or resume it. Returns
+    /// the ticket of the request.
     #[doc(hidden)]
     pub fn intervene(&mut self, broker: &BrokerId, bundle: &BundleId, how: Intervention) -> Ticket {
         let ticket = self.world.next_ticket();
@@ -95,7 +98,8 @@ impl SimulatedCluster {
     ///
     /// # Errors
     ///
-    /// As [`SimulatedCluster::advance`].
+    /// [`Failure`] if the cluster has violated an invariant. An error of the command itself is in
+    /// the inner result.
     pub fn command(
         &mut self,
         broker: &BrokerId,
@@ -114,7 +118,8 @@ impl SimulatedCluster {
     ///
     /// # Errors
     ///
-    /// As [`SimulatedCluster::advance`].
+    /// [`Failure`] if the cluster has violated an invariant. An error of the lookup itself is in
+    /// the inner result.
     #[doc(alias = "lookup")]
     pub fn look_up(
         &mut self,
@@ -129,7 +134,8 @@ impl SimulatedCluster {
         })
     }
 
-    /// Waits for the outcome of a request, with a limit: a paused broker does not answer.
+    /// Sends a request, and advances time until it has an outcome. Returns `None` after twice the
+    /// longer of the command and lookup timeouts, because a paused broker does not answer.
     fn wait_for(
         &mut self,
         broker: &BrokerId,

@@ -6,14 +6,15 @@ use crate::sim::cluster::state::SimulatedCluster;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The write-back service that runs on the brokers of a simulated cluster.
+/// A handle that controls the simulated application on a cluster's brokers. The application keeps
+/// counters, most of them in a write-back cache that `release` flushes.
 #[derive(Debug)]
 pub struct SimulatedService<'a> {
     cluster: &'a mut SimulatedCluster,
 }
 
 impl<'a> SimulatedService<'a> {
-    /// Borrows the service of a cluster.
+    /// Creates a handle to the simulated application of `cluster`.
     pub const fn new(cluster: &'a mut SimulatedCluster) -> Self {
         Self { cluster }
     }
@@ -29,7 +30,7 @@ impl<'a> SimulatedService<'a> {
         self.cluster.world.pool = Some(pool);
     }
 
-    /// Makes the health check of a broker's process fail for a while.
+    /// Makes the health check of a broker's running process fail for `time`.
     pub fn fail_health_check(&mut self, broker: &BrokerId, time: Duration) {
         let world = &mut self.cluster.world;
         if let Some(id) = world.running(broker) {
@@ -37,7 +38,7 @@ impl<'a> SimulatedService<'a> {
         }
     }
 
-    /// Makes the health check of a broker's process hang for a while.
+    /// Makes the health check of a broker's running process hang for `time`.
     pub fn hang_health_check(&mut self, broker: &BrokerId, time: Duration) {
         let world = &mut self.cluster.world;
         if let Some(id) = world.running(broker) {
@@ -45,12 +46,14 @@ impl<'a> SimulatedService<'a> {
         }
     }
 
-    /// Puts a broker on a host, whose other brokers can prove its exit.
+    /// Puts a broker on the host with the number `host`. Other processes on that host can detect
+    /// the broker's exit, and expire its session early.
     pub fn set_host(&mut self, broker: &BrokerId, host: u64) {
         self.cluster.witnesses.set_host(broker.clone(), host);
     }
 
-    /// Increments every counter that is served. A namespace has 16, of which 12 are write-back.
+    /// Increments every counter that a broker currently serves. Each namespace has 16 counters, of
+    /// which 12 are write-back and 4 are write-through.
     pub fn write_to_all_keys(&mut self) {
         for id in self.cluster.world.node_ids() {
             for key in self.cluster.world.node(id).cache.keys() {
@@ -59,8 +62,8 @@ impl<'a> SimulatedService<'a> {
         }
     }
 
-    /// Makes any loss of an acknowledged write a violation from now on. Each process also keeps
-    /// writing in the background.
+    /// Makes it a violation from now on if a broker loses an acknowledged write without crashing,
+    /// even if it reports the loss. Each process also keeps writing in the background.
     pub const fn forbid_losses(&mut self) {
         self.cluster.checkers.losses.are_forbidden = true;
     }

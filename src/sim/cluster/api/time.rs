@@ -11,7 +11,8 @@ use std::time::Duration;
 const EVENTS_AT_ONCE_MAX: u64 = 1_000_000;
 
 impl SimulatedCluster {
-    /// Returns the simulation's true virtual time, which no broker's clock shows exactly.
+    /// Returns the simulation's true virtual time. Each broker's clock differs from it by an offset
+    /// and a drift.
     #[must_use]
     pub fn now(&self) -> Tick {
         self.world.now()
@@ -32,7 +33,7 @@ impl SimulatedCluster {
     ///
     /// # Errors
     ///
-    /// As [`SimulatedCluster::advance`].
+    /// [`Failure`] as soon as an invariant is violated, and from every later call.
     pub fn advance_until(
         &mut self,
         limit: Duration,
@@ -97,7 +98,7 @@ impl SimulatedCluster {
     ///
     /// # Errors
     ///
-    /// As [`SimulatedCluster::advance`].
+    /// [`Failure`] as soon as an invariant is violated, and from every later call.
     pub fn advance_until_ready(&mut self, limit: Duration) -> Result<bool, Box<Failure>> {
         self.advance_until(limit, |cluster| {
             let count = cluster.running_brokers().count();

@@ -17,8 +17,9 @@ pub(in crate::sim) struct LastCheck {
 }
 
 impl World {
-    /// Runs the health check that accompanies a call to the registry. Returns `false` if the call
-    /// is not sent, and the process gets an error instead.
+    /// Runs the health check that accompanies a registration or renewal, and returns whether
+    /// `request` may be sent. A registration or campaign is not sent after a failed check, and the
+    /// process gets an error instead.
     pub(super) fn admit_request(&mut self, id: NodeId, request: RegistryCall) -> bool {
         match request {
             RegistryCall::Register(_) => self.run_health_check(id, Duration::ZERO),
@@ -64,7 +65,7 @@ impl World {
             // Checks before the first fault would change nothing, and use up the steps of a run.
             return;
         };
-        // While a run hangs no other one starts, so only the first waits for the timeout.
+        // While a check hangs, no other starts, so only the first waits for the timeout.
         let was_hanging = last.is_some_and(|last| last.result == Checkup::TimedOut);
         let ends_at = if result == Checkup::TimedOut && !was_hanging {
             begins_at.after(self.config.session_ttl / 4)

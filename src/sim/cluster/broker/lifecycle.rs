@@ -16,7 +16,7 @@ use crate::table::Feed;
 use std::collections::{BTreeMap, VecDeque};
 
 impl SimulatedCluster {
-    /// Starts a process, with a clock of its own.
+    /// Starts a new process of `broker`, whose clock has a random offset and drift.
     pub(in crate::sim) fn start_node(&mut self, broker: &BrokerId) {
         let id = NodeId(self.world.nodes.len());
         // A clock may differ from the registry's by up to the maximum drift. Half of them do so by
@@ -93,7 +93,8 @@ impl SimulatedCluster {
         self.world.schedule_wake(id);
     }
 
-    /// Ends a process. The requests that wait for its answer end as well.
+    /// Ends a process, and completes its unanswered requests as lost. `how` describes the exit in
+    /// the trace.
     pub(in crate::sim) fn end_node(&mut self, id: NodeId, how: &str) {
         if self.world.node(id).state == ProcessState::Ended {
             return;
@@ -135,7 +136,7 @@ impl SimulatedCluster {
             return;
         }
         node.wakes_at = None;
-        // Its next timer may have moved since this event was scheduled.
+        // The process's next timer may have moved since this event was scheduled.
         let now = node.clock.local(at);
         if node.state == ProcessState::Running
             && node.protocol.next_wake().is_none_or(|due| due > now)

@@ -7,26 +7,26 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct LocalClock {
     pub(in crate::sim) offset: u64,
-    /// Local nanoseconds in a million true ones.
+    /// The clock's speed, as local nanoseconds per million nanoseconds of simulation time.
     pub(in crate::sim) rate_ppm: u64,
 }
 
 const PPM: u128 = 1_000_000;
 
 impl LocalClock {
-    /// Converts a true time to local time.
+    /// Converts a time on the simulation's clock to the time that this clock shows.
     pub(in crate::sim) fn local(self, true_time: Tick) -> Tick {
         let passed = u128::from(true_time.nanos()) * u128::from(self.rate_ppm) / PPM;
         let passed = u64::try_from(passed).unwrap_or(u64::MAX);
         Tick::from_nanos(self.offset.saturating_add(passed))
     }
 
-    /// Moves it forward from now on.
+    /// Sets the clock forward by `by`.
     pub(in crate::sim) fn jump(&mut self, by: Duration) {
         self.offset = Tick::from_nanos(self.offset).after(by).nanos();
     }
 
-    /// The first true time at which it shows `local`.
+    /// Returns the earliest simulation time at which this clock shows at least `local`.
     pub(in crate::sim) fn true_time(self, local: Tick) -> Tick {
         let passed = u128::from(local.nanos().saturating_sub(self.offset)) * PPM;
         let true_time = passed.div_ceil(u128::from(self.rate_ppm));

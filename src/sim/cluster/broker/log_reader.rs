@@ -1,4 +1,4 @@
-//! Processes that read their tail of the log.
+//! Delivers log records to the simulated processes, with delays and duplicates.
 
 use super::node::ProcessState;
 use super::node_id::NodeId;
@@ -10,10 +10,10 @@ use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::world::World;
 use crate::table::FeedItem;
 
-/// The maximum number of items that a process reads at once.
+/// The maximum number of log items that a process reads in one event.
 const BURST_MAX: u64 = 64;
 
-/// The maximum number of items that a tail repeats.
+/// The maximum number of recent log items that a `RepeatedTail` fault delivers again.
 const REPEATED_MAX: usize = 16;
 
 impl SimulatedCluster {
@@ -38,8 +38,8 @@ impl SimulatedCluster {
         self.world.schedule_read(id);
     }
 
-    /// Delivers an item of the tail. During a `RepeatedTail` fault it may be delivered again, alone
-    /// or with earlier items.
+    /// Delivers an item from the log to a process. During a `RepeatedTail` fault it may be
+    /// delivered again, alone or with earlier items.
     fn deliver_item(&mut self, id: NodeId, item: TailItem) {
         let now = self.now();
         if self.world.node(id).link.tail_repeats <= now {
@@ -67,7 +67,9 @@ impl SimulatedCluster {
 }
 
 impl World {
-    /// Schedules the next read of a process.
+    /// Schedules a process's next read of the log, after a delay that depends on its faults. Does
+    /// nothing if a read is already scheduled, or the process is not running or is cut off
+    /// permanently.
     pub(in crate::sim) fn schedule_read(&mut self, id: NodeId) {
         let now = self.now();
         let node = self.node(id);

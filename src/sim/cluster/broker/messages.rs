@@ -116,7 +116,8 @@ impl SimulatedCluster {
         if self.world.has_exited_with_log_host(id) {
             return;
         }
-        // A session that was replaced can no longer end early, so a broker looks first.
+        // A session that was replaced can no longer be expired early, so a broker looks for exited
+        // processes before it registers.
         if matches!(request, RegistryCall::Register(_)) {
             self.witnesses.scan(&mut self.world, id);
         }
@@ -186,14 +187,16 @@ impl World {
             .schedule(delay, Event::Append(id, append, delivery));
     }
 
-    /// Appends to the log. A log with a thread of its own answers in no virtual time.
+    /// Appends to the log and blocks until it answers. No virtual time passes, even if the log
+    /// writes on its own thread.
     pub(in crate::sim) fn append_now(&mut self, append: Append) -> AppendResult {
         let answer = self.log.append(append).wait();
         answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)))
     }
 
-    /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing. A
-    /// registration always gets the error, because the protocol waits for it.
+    /// Simulates a registry call whose answer never arrives. If the call expects an answer, the
+    /// broker gets a timeout error in 70 % of cases, and otherwise nothing. A registration always
+    /// gets the error, because the protocol waits for it.
     fn time_out_request(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
         if let Some(answer) = no_answer(request, sent_at)
             && (self.rng.per_mille(700) || matches!(request, RegistryCall::Register(_)))
@@ -238,13 +241,15 @@ impl World {
         }
     }
 
-    /// Whether a process has ended together with the log: its requests in flight are then lost.
+    /// Returns whether a process has ended while the log is on a simulated disk. The log then runs
+    /// inside the brokers' process, so requests in flight are lost.
     fn has_exited_with_log_host(&self, id: NodeId) -> bool {
         self.disk.is_some() && self.node(id).state == ProcessState::Ended
     }
 }
 
-/// The answer to a request that timed out; none if the broker waits for no answer.
+/// Returns the error answer for a registry call that timed out, or `None` if the broker expects no
+/// answer to that call.
 fn no_answer(request: RegistryCall, sent_at: Tick) -> Option<RegistryAnswer> {
     use crate::registry::Error;
     let error = Error::Unavailable(AppendError::Unknown(Indeterminate::NoAnswer));

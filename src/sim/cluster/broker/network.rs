@@ -15,7 +15,7 @@ pub struct Delays {
     pub tail: Span,
     /// The delay of a request to the registry, and of its answer. Default: 1 to 20 ms.
     pub registry: Span,
-    /// A hook. Default: 1 to 200 ms.
+    /// The time that a hook takes to complete. Default: 1 to 200 ms.
     pub hook: Span,
     /// The timeout after which a request is considered lost. Default: 2 s.
     #[doc(alias = "timeout")]
@@ -38,13 +38,13 @@ impl Default for Delays {
 /// under load.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::sim) struct Engine {
-    /// The time for an entry; each of its changes takes a hundredth more.
+    /// The time to write one entry. Each change in the entry adds a hundredth of this time.
     pub(in crate::sim) per_entry: Duration,
     busy_until: Tick,
 }
 
 impl Engine {
-    /// How long a request waits that is sent at `now`.
+    /// Returns how long a request sent at `now` waits behind the queued appends.
     pub(in crate::sim) fn backlog(&self, now: Tick) -> Duration {
         self.busy_until.since(now)
     }
@@ -61,14 +61,14 @@ impl Engine {
 /// either way, because not every engine checks them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Guards {
-    /// The log checks them.
+    /// The log refuses an append whose session or epoch has ended.
     #[default]
     Checked,
-    /// The log accepts every append.
+    /// The log accepts an append even if its session or epoch has ended.
     Ignored,
 }
 
-/// What happens to a request.
+/// The simulated network's outcome for a request to the log or the registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Delivery {
     /// The request arrives and is answered.
@@ -81,30 +81,31 @@ pub(in crate::sim) enum Delivery {
     Lost,
 }
 
-/// The connections of one process. Each fault lasts until the time in its field.
+/// The faults of one process's connections, health check and hooks. Each `Tick` field is the
+/// simulation time at which that fault ends.
 #[derive(Clone, Debug, Default)]
 pub(in crate::sim) struct Link {
-    /// The registry is unreachable.
+    /// The time until which the process gets no answers from the registry.
     pub(in crate::sim) registry_cut: Tick,
-    /// The registry answers late.
+    /// The time until which the registry answers the process late.
     pub(in crate::sim) registry_slow: Tick,
-    /// Appends and their answers are lost or refused at random.
+    /// The time until which appends are lost or refused, or their answers lost, at random.
     pub(in crate::sim) appends_lost: Tick,
-    /// No append arrives.
+    /// The time until which none of the process's appends reaches the log.
     pub(in crate::sim) appends_cut: Tick,
-    /// The log refuses every append.
+    /// The time until which the log refuses all of the process's appends.
     pub(in crate::sim) appends_refused: Tick,
-    /// The process reads nothing.
+    /// The time until which the process cannot read the log.
     pub(in crate::sim) tail_cut: Tick,
-    /// The tail is late.
+    /// The time until which log entries reach the process late.
     pub(in crate::sim) tail_slow: Tick,
-    /// The tail repeats entries.
+    /// The time until which log entries may reach the process more than once.
     pub(in crate::sim) tail_repeats: Tick,
-    /// The application's health check returns an error.
+    /// The time until which the application's health check returns an error.
     pub(in crate::sim) check_fails: Tick,
-    /// The application's health check does not return.
+    /// The time until which the application's health check hangs.
     pub(in crate::sim) check_hangs: Tick,
-    /// Hooks that begin do not end. Only the end of the process ends this.
+    /// Whether new hooks of the process never complete. This fault lasts until the process exits.
     pub(in crate::sim) hooks_stuck: bool,
 }
 
@@ -137,7 +138,8 @@ impl Link {
         }
     }
 
-    /// What the process cannot use at all, for the trace.
+    /// Lists what has failed completely for the process, such as `registry, reads`, as text for the
+    /// trace.
     pub(in crate::sim) fn missing(&self, now: Tick) -> String {
         let parts = [
             ("registry", self.registry_cut),
@@ -170,8 +172,8 @@ impl Link {
         }
     }
 
-    /// Draws what happens to a request to the registry. One that is in flight when the partition
-    /// begins may still arrive.
+    /// Draws the outcome of a request to the registry. During a partition no request is answered,
+    /// but one in eight still arrives.
     pub(in crate::sim) fn registry(&self, now: Tick, rng: &mut Rng) -> Delivery {
         if now >= self.registry_cut {
             return Delivery::Answered;

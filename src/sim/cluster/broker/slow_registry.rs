@@ -1,5 +1,6 @@
-//! A registry that is slow for one process. As in a channel, its calls then wait for each other.
-//! At other times they overlap, which also tests the protocol with answers out of order.
+//! Simulates a registry that is slow for one process. As on a real broker, the process's calls then
+//! queue behind each other. Without this fault they overlap, which also tests the protocol with
+//! answers out of order.
 
 use super::node::ProcessState;
 use super::node_id::NodeId;
@@ -9,7 +10,8 @@ use crate::sim::cluster::world::World;
 use crate::sim::rng::Span;
 use std::time::Duration;
 
-/// The two threads with which a process calls the registry.
+/// The two simulated threads on which a process calls the registry: one for renewals, and one for
+/// all other calls.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct RegistryThreads {
     renewals: Thread,
@@ -32,7 +34,7 @@ impl RegistryThreads {
 }
 
 impl World {
-    /// Sends a call, or queues it behind a slow one.
+    /// Sends a process's call to the registry, or queues it if its thread is busy with a slow call.
     pub(super) fn call_registry(&mut self, id: NodeId, call: RegistryCall) {
         let thread = self.node_mut(id).registry_threads.of(call);
         if thread.is_busy {
@@ -44,7 +46,8 @@ impl World {
         }
     }
 
-    /// The thread that made this call continues with its next one.
+    /// Frees the thread that made the slow registry call `call`, and starts its next queued call. A
+    /// paused process does this when it resumes.
     pub(in crate::sim) fn end_slow_call(&mut self, id: NodeId, call: RegistryCall) {
         let node = self.node_mut(id);
         match node.state {

@@ -12,7 +12,8 @@ use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
 
-/// What a step may change about the bundles that a process serves.
+/// The session and lease of a process before a protocol step. If the step changes either, all
+/// bundles that the process serves are recomputed.
 struct ServingState {
     session: Option<SessionToken>,
     has_lease: bool,
@@ -110,7 +111,9 @@ impl SimulatedCluster {
         }
     }
 
-    /// Takes a step, which may change whether the process serves the `touched` bundles.
+    /// Passes `event` to a process's protocol, carries out the resulting commands, and checks the
+    /// invariants. `touched` lists bundles that the process may start or stop serving, besides
+    /// those that an applied entry changes.
     fn step_and_check(&mut self, id: NodeId, mut touched: Vec<BundleId>, event: protocol::Event) {
         let command = self.checkers.before_step(&self.world, id, &event);
         let changes_members = may_change_members(&event);
@@ -185,7 +188,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Runs the effects of a step.
+    /// Carries out the commands that a protocol step has produced, such as appends, registry calls,
+    /// hooks and answers.
     pub(in crate::sim) fn run_effects(&mut self, id: NodeId, mut effects: Vec<protocol::Command>) {
         // Preparations go first. Recorded seeds depend on this order.
         effects.sort_by_key(|effect| !matches!(effect, protocol::Command::Prepare(_)));

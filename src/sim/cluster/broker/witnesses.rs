@@ -1,7 +1,8 @@
-//! Failover on proof of death: a broker expires the sessions of exited processes on its own host.
+//! Simulates fast failover: a broker that sees another process on its host exit expires that
+//! session without waiting for the lease.
 //!
-//! The simulator knows which processes have exited, so it needs no witness files. A process without
-//! a neighbour or successor on its host still costs its whole lease.
+//! The simulator knows which processes have exited, so it needs no witness files. If no other
+//! process runs or starts on the host, a takeover still waits for the whole lease.
 
 use super::node::ProcessState;
 use super::node_id::NodeId;
@@ -13,13 +14,14 @@ use crate::sim::cluster::world::World;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often brokers look for dead neighbours in one session TTL: every 100 ms by default.
+/// How many times per session TTL brokers look for exited processes on their host. With the default
+/// TTL, that is every 100 ms.
 const SCANS_PER_TTL: u32 = 100;
 
 /// Which process holds each session, and which processes share a host.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Witnesses {
-    /// The host of each broker that announces a witness.
+    /// The host number of each broker whose exit other processes on that host can detect.
     hosts: BTreeMap<BrokerId, u64>,
     sessions: BTreeMap<SessionToken, NodeId>,
     is_scan_scheduled: bool,
@@ -41,7 +43,8 @@ impl Witnesses {
         self.schedule_scan(world);
     }
 
-    /// Schedules a scan if it could find something. Idle scans would use up the steps of a run.
+    /// Schedules a scan for exited processes, if one of them still has a live session. Needless
+    /// scans would use up a run's budget of events.
     pub(in crate::sim) fn schedule_scan(&mut self, world: &mut World) {
         if !self.is_scan_scheduled && self.dead_sessions(world).next().is_some() {
             self.is_scan_scheduled = true;
@@ -50,7 +53,8 @@ impl Witnesses {
         }
     }
 
-    /// Lets every process look for dead neighbours.
+    /// Lets every process expire the sessions of exited processes on its host, and schedules
+    /// another scan if any remain.
     pub(in crate::sim) fn scan_all(&mut self, world: &mut World) {
         self.is_scan_scheduled = false;
         for id in world.node_ids() {
@@ -59,7 +63,8 @@ impl Witnesses {
         self.schedule_scan(world);
     }
 
-    /// Lets one process expire the sessions of its dead neighbours.
+    /// Lets one running process expire the sessions of exited processes on its host. Does nothing
+    /// if it cannot reach the registry, or the member list shows a recently expired session.
     pub(in crate::sim) fn scan(&self, world: &mut World, id: NodeId) {
         let node = world.node(id);
         if node.state != ProcessState::Running || world.now() < node.link.registry_cut {
@@ -95,7 +100,8 @@ impl Witnesses {
         }
     }
 
-    /// The live sessions whose process has a witness and has exited.
+    /// Returns the sessions that are still alive although their process has exited, for brokers
+    /// that were put on a host.
     fn dead_sessions(&self, world: &World) -> impl Iterator<Item = Holder> {
         world.members().sessions().keys().filter_map(|session| {
             let node = world.node(*self.sessions.get(session)?);

@@ -1,8 +1,8 @@
 //! The fourth phase of a chaos run: a planned stop or move, without faults and with enough time. It
 //! must lose no write (I13).
 //!
-//! It runs in the processes that went through the faults, so it also stalls if those have leaked
-//! the slots of handovers.
+//! This phase reuses the processes that went through the faults, so it also detects leaked handover
+//! slots, which make it stall.
 
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
 use crate::protocol::{Action, Request};
@@ -15,8 +15,8 @@ use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::rng::Span;
 use std::time::Duration;
 
-/// The pool refuses a flush that has about 50 others ahead of it. Eight destinations that each try
-/// four moves stay below that.
+/// The hooks' connection pool during the deploy phase. It refuses a flush that has about 50 others
+/// ahead of it. Eight destinations that each try four moves stay below that.
 const POOL: HookPool = HookPool {
     size: 4,
     patience: Duration::from_millis(2_500),
@@ -26,17 +26,18 @@ const POOL: HookPool = HookPool {
     release: Span::millis(150, 250),
 };
 
-/// One broker gets this many more namespaces, with a bundle for each key. That is more than its pool
-/// can flush at once.
+/// The number of extra namespaces that are assigned to one broker before the deploy, each with a
+/// bundle per client key. Together they have more bundles than the broker's pool can flush at once.
 const NAMESPACES: u32 = 5;
 
-/// The timeout of each operation. It is so long that no deadline overrides the pace.
+/// The timeout of commands and shutdowns in the deploy phase. It is so long that no broker has to
+/// speed up its handovers to meet a deadline.
 const TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// The phase with only planned stops.
+/// The phase of a chaos run that checks that planned stops and moves lose no cached write.
 pub(in crate::sim) struct Deploy<'a> {
     cluster: &'a mut SimulatedCluster,
-    /// Called at each event.
+    /// A callback that is called after each simulated event.
     observe: &'a mut dyn FnMut(&SimulatedCluster),
 }
 
@@ -48,7 +49,8 @@ impl<'a> Deploy<'a> {
         Self { cluster, observe }
     }
 
-    /// Fills the cache of one broker, and takes its bundles away in one of the planned ways.
+    /// Fills one broker's cache with unflushed writes, takes its bundles away by a randomly chosen
+    /// drain, transfer, unload or restart, and waits until the cluster is quiescent.
     pub(in crate::sim) fn run(&mut self) -> Result<(), Box<Failure>> {
         let brokers = self.pooled_brokers();
         let Some(source) = self.cluster.world.rng.pick(&brokers) else {
@@ -85,7 +87,8 @@ impl<'a> Deploy<'a> {
         self.cluster.wait_until_quiescent(self.observe).map(drop)
     }
 
-    /// The brokers that run the simulated application, and take bundles.
+    /// Returns the running brokers that use the built-in simulated application, and may receive
+    /// bundles.
     fn pooled_brokers(&self) -> Vec<BrokerId> {
         let world = &self.cluster.world;
         let running = world.brokers.keys().filter_map(|name| world.running(name));
@@ -97,7 +100,8 @@ impl<'a> Deploy<'a> {
             .collect()
     }
 
-    /// Creates the namespaces, assigns their bundles to a broker, and returns the bundles.
+    /// Creates [`NAMESPACES`] namespaces, assigns all their bundles to `broker`, and returns the
+    /// bundles.
     fn fill(&mut self, broker: &BrokerId) -> Result<Vec<BundleId>, Box<Failure>> {
         let name = |number| Namespace::new(format!("deploy/n{number}")).ok();
         let namespaces: Vec<Namespace> = (0..NAMESPACES).filter_map(name).collect();
@@ -131,8 +135,8 @@ impl<'a> Deploy<'a> {
         self.ask_all(asked, bundles.iter().map(request))
     }
 
-    /// Sends the requests at once, and waits for their answers. One that never ends fails the final
-    /// check of quiescence.
+    /// Sends all `requests` to the broker `asked` at once, and waits a limited time for their
+    /// answers. A request that never ends fails the final check of quiescence.
     fn ask_all(
         &mut self,
         asked: &BrokerId,
@@ -149,7 +153,8 @@ impl<'a> Deploy<'a> {
         Ok(())
     }
 
-    /// Closes a broker. The newest version starts when it has exited.
+    /// Begins a broker's graceful shutdown, and schedules it to start with the newest release once
+    /// it has exited.
     fn restart(&mut self, broker: &BrokerId) {
         let cluster = &mut *self.cluster;
         cluster

@@ -25,16 +25,19 @@ use std::collections::BTreeSet;
 /// TTLs.
 const CRASH_LOOP_GRACE: u32 = 30;
 
-/// For how many session TTLs their availability is then measured.
+/// For how many session TTLs the availability of the other bundles is measured while one bundle
+/// keeps crashing its brokers.
 const CRASH_LOOP_MEASURED: u32 = 60;
 
-/// How much of that time they must be served.
+/// The minimum percentage of the time for which the other bundles must be served while one bundle
+/// keeps crashing its brokers.
 const SERVED_PERCENT_MIN: u64 = 90;
 
-/// The phase with permanent faults.
+/// The phase of a chaos run that checks that healthy brokers serve the bundles while the faults of
+/// the others are permanent.
 pub(in crate::sim) struct Liveness<'a> {
     cluster: &'a mut SimulatedCluster,
-    /// Called at each event.
+    /// A callback that is called after each simulated event.
     observe: &'a mut dyn FnMut(&SimulatedCluster),
 }
 
@@ -52,7 +55,7 @@ impl<'a> Liveness<'a> {
         let kinds = self.cluster.faults.stop_injecting();
         let constraints = self.cluster.world.config.constraints.clone();
         self.stop_operator();
-        // Combined with other faults, each crash would cost a visit to every broken broker.
+        // Combined with other faults, each crash would cost an attempt on every faulty broker.
         let has_poison = kinds.contains(&FaultKind::Crash) && self.cluster.world.rng.per_mille(150);
         if has_poison {
             self.cluster.faults.repair_hooks(&mut self.cluster.world);
@@ -107,7 +110,8 @@ impl<'a> Liveness<'a> {
         });
     }
 
-    /// Draws one healthy broker, and a share of the others. The first is rarely the leader.
+    /// Chooses the brokers that become healthy: one at random, and each other with a probability of
+    /// `per_mille` in 1,000. The first choice is drawn once more if it is the leader.
     fn draw_healthy(&mut self, per_mille: u64) -> BTreeSet<BrokerId> {
         let cluster = &mut *self.cluster;
         let leader = cluster
@@ -123,8 +127,9 @@ impl<'a> Liveness<'a> {
         brokers.into_iter().chain(first).collect()
     }
 
-    /// Runs until all that can be served is served, and the cluster has been undisturbed for longer
-    /// than a failover and a command take.
+    /// Advances time until every wanted bundle with a healthy broker is served, and the cluster has
+    /// been undisturbed for longer than a failover or a command can take. Fails if service is late
+    /// or interrupted, or if a broker that cannot read the log stays ready or leads.
     fn watch_service(&mut self) -> Result<(), Box<Failure>> {
         let config = self.cluster.world.config.clone();
         let mut watch = Orphans::bound(&config).max(config.command_limit) + config.session_ttl * 2;
@@ -147,7 +152,7 @@ impl<'a> Liveness<'a> {
                 stable_since,
             );
             let waiting = waiting.map_err(|violation| self.cluster.failure(violation))?;
-            // Until then, earlier commands may still move bundles.
+            // Within the command timeout, earlier commands may still move bundles.
             if stable_for > config.command_limit {
                 let result = self.check_still_served(&settled);
                 self.cluster.checkers.record_violation(result);
@@ -185,8 +190,8 @@ impl<'a> Liveness<'a> {
         self.cluster.run_result()
     }
 
-    /// The bundles that nothing may interrupt, with their brokers: these are healthy and not
-    /// draining, and no change is in progress.
+    /// Returns the bundles that must stay served, each with its owner. A bundle qualifies if it is
+    /// not being moved or split, and its owner is healthy, is not draining and runs no hook.
     fn settled_bundles(&self) -> Vec<(BundleId, BrokerId)> {
         let cluster = &*self.cluster;
         let running = cluster.world.running_nodes();
@@ -216,7 +221,8 @@ impl<'a> Liveness<'a> {
         }
     }
 
-    /// Lets one bundle kill every process that acquires it, and measures the service of the others.
+    /// Makes one bundle crash every process that acquires it, and checks that the other bundles are
+    /// served at least [`SERVED_PERCENT_MIN`] percent of the time.
     fn watch_crash_loop(&mut self) -> Result<(), Box<Failure>> {
         let wanted: Vec<BundleId> = self.cluster.checkers.wanted().cloned().collect();
         let Some(bundle) = self.cluster.world.rng.pick(&wanted).cloned() else {

@@ -14,16 +14,17 @@ use crate::sim::rng::Span;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The maximum number of operations in one run.
+/// The maximum number of maintenance operations, such as drains and restarts, in one chaos run.
 const OPERATIONS_MAX: u64 = 4;
 
 /// The maximum number of bundles that one operation moves or unloads.
 const BUNDLES_MAX: u64 = 4;
 
-/// The operator's work at the start of the liveness phase.
+/// Performs random drains, restarts and moves, as an operator would, just after a chaos run's
+/// faults have become permanent.
 pub(in crate::sim) struct Maintenance<'a> {
     cluster: &'a mut SimulatedCluster,
-    /// Called at each event.
+    /// A callback that is called after each simulated event.
     observe: &'a mut dyn FnMut(&SimulatedCluster),
 }
 
@@ -35,7 +36,8 @@ impl<'a> Maintenance<'a> {
         Self { cluster, observe }
     }
 
-    /// Runs a few operations that may overlap. Returns the brokers that it asked to drain.
+    /// Runs a few random maintenance operations, which may overlap. Returns the brokers for which a
+    /// drain was requested.
     pub(in crate::sim) fn run_maintenance(&mut self) -> Result<BTreeSet<BrokerId>, Box<Failure>> {
         let mut drained = BTreeSet::new();
         self.cluster.places_at_startup = self.cluster.world.rng.per_mille(500);
@@ -77,7 +79,8 @@ impl<'a> Maintenance<'a> {
         Ok(drained)
     }
 
-    /// Confines some namespaces. Their primaries are mostly broken, and their secondaries healthy.
+    /// Restricts some namespaces to random lists of brokers. The primary brokers are mostly faulty,
+    /// and the secondary ones mostly healthy.
     fn draw_constraints(&mut self) {
         let cluster = &mut *self.cluster;
         let mut constraints = cluster.world.config.constraints.clone();
@@ -105,7 +108,8 @@ impl<'a> Maintenance<'a> {
         Operator::new(cluster).constrain_all(&constraints);
     }
 
-    /// Drains a broker, and sometimes ends the drain again, which must not interrupt its work.
+    /// Asks the broker `asked` to drain `broker`, and sometimes ends the drain again. Fails if
+    /// ending the drain replaces a healthy session that is in use.
     fn drain_and_maybe_undrain(
         &mut self,
         asked: &BrokerId,
@@ -131,8 +135,9 @@ impl<'a> Maintenance<'a> {
         let began = self.cluster.now();
         let session = session_of(self.cluster);
         self.cluster.checkers.on_operator_action(began);
-        // Only a new session removes the registry's mark, and programs written for release 0.2.0
-        // expect one. It must not cost a bundle, a hook or a request.
+        // Only a new session clears the registry's draining flag, and programs written for release
+        // 0.2.0 expect a new session. But replacing it must not interrupt a bundle, hook or
+        // request.
         let world = &self.cluster.world;
         let checkers = &self.cluster.checkers;
         let is_in_use = world
@@ -156,8 +161,9 @@ impl<'a> Maintenance<'a> {
         Ok(())
     }
 
-    /// Whether only the operator could have ended a broker's session: it is healthy, and has only
-    /// one process. An overloaded engine or a jump of its clock may expire the session.
+    /// Returns whether no fault could explain the end of a broker's session: the broker has been
+    /// healthy for two TTLs, it has only one process, its clock has never jumped, and the engine
+    /// cannot be overloaded.
     fn must_keep_session(&self, broker: &BrokerId) -> bool {
         let SimulatedCluster { world, faults, .. } = &*self.cluster;
         let mut processes = world.nodes.iter().filter(|node| node.broker == *broker);
@@ -248,7 +254,7 @@ impl<'a> Maintenance<'a> {
         running.cloned().collect()
     }
 
-    /// A random duration of at most `count` session TTLs.
+    /// Draws a duration between a tenth of the session TTL and `count` TTLs.
     fn draw_ttl_multiple(&mut self, count: u32) -> Duration {
         let ttl = self.cluster.world.config.session_ttl;
         self.cluster.world.rng.between(Span {

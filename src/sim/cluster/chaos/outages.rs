@@ -16,7 +16,8 @@ use crate::sim::cluster::workload::config::Workload;
 use crate::sim::rng::Span;
 use std::time::Duration;
 
-/// A late owner flushes all its bundles at once, and has to finish while the leader waits for it.
+/// The hooks' connection pool during the outage phase. It is fast, because an owner that reconnects
+/// late flushes all its bundles at once, and has to finish while the leader waits for it.
 const POOL: HookPool = HookPool {
     size: 4,
     patience: Duration::from_secs(60),
@@ -29,10 +30,11 @@ const POOL: HookPool = HookPool {
 /// several times in that time.
 const STORAGE_OUTAGE_TTLS: u32 = 30;
 
-/// The phase with one shared outage.
+/// The phase of a chaos run in which an outage of the engine or of the application's storage hits
+/// all brokers at once.
 pub(in crate::sim) struct Outages<'a> {
     cluster: &'a mut SimulatedCluster,
-    /// Called at each event.
+    /// A callback that is called after each simulated event.
     observe: &'a mut dyn FnMut(&SimulatedCluster),
 }
 
@@ -107,7 +109,7 @@ impl<'a> Outages<'a> {
         self.cluster.break_hooks(fault.lasting(time));
         self.cluster.advance_observed(time, self.observe)?;
 
-        // The others were merged, or unloaded until a client asks for them.
+        // Bundles that were merged, or unloaded until a client asks for them, do not count.
         let is_wanted = |bundle: &&BundleId| {
             let row = self.cluster.table().get(bundle);
             row.is_some_and(|row| row.record.state().is_active())

@@ -15,16 +15,17 @@ use crate::sim::rng::Span;
 use crate::state::{Phase, State};
 use std::time::Duration;
 
-/// How many bundles are tried.
+/// The maximum number of bundles that are unloaded and looked up again to test a recovered cluster.
 const BUNDLES_MAX: usize = 4;
 
-/// The maximum number of attempts. An attempt proves nothing if a broker joins or leaves during it.
+/// The maximum number of attempts to test lookups in a recovered cluster. An attempt proves nothing
+/// if a broker joins or leaves during it.
 const TRIES_MAX: usize = 8;
 
-/// The phase without faults.
+/// The phase of a chaos run that ends all faults, and checks that the cluster recovers.
 pub(in crate::sim) struct Recovery<'a> {
     cluster: &'a mut SimulatedCluster,
-    /// Called at each event.
+    /// A callback that is called after each simulated event.
     observe: &'a mut dyn FnMut(&SimulatedCluster),
 }
 
@@ -36,9 +37,9 @@ impl<'a> Recovery<'a> {
         Self { cluster, observe }
     }
 
-    /// As [`SimulatedCluster::quiesce`], after all brokers have started again, except perhaps one
-    /// whose bundles must find new owners. Then checks that all brokers serve lookups. Returns the
-    /// time until the cluster was quiescent.
+    /// Ends the workload and the faults, restarts the brokers that are down, waits until the
+    /// cluster is quiescent, and checks that lookups succeed. In half of the runs, one of several
+    /// brokers is killed permanently first. Returns how long the cluster took to become quiescent.
     pub(in crate::sim) fn heal(&mut self) -> Result<Duration, Box<Failure>> {
         self.cluster.end_workload();
         self.cluster.end_faults();
@@ -115,7 +116,7 @@ impl<'a> Recovery<'a> {
         Ok(asked)
     }
 
-    /// Whether a broker may get bundles.
+    /// Returns whether a broker may receive bundles: it has a session and is not draining.
     fn is_candidate(&self, broker: &BrokerId) -> bool {
         let members = apply_undrains(self.cluster.members().clone(), self.cluster.table());
         let mut sessions = members.sessions().values();

@@ -49,15 +49,15 @@ pub struct Chaos {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChaosReport {
-    /// The number of events while faults were injected.
+    /// The number of simulated events in the first phase, during which random faults were injected.
     pub steps: u64,
-    /// The total number of events, until the cluster was quiescent.
+    /// The total number of simulated events in all phases of the run.
     pub events: u64,
     /// How long faults were injected, in virtual time.
     pub trouble: Duration,
-    /// How long the cluster then took to recover, in virtual time.
+    /// How long the cluster took to become quiescent after all faults had ended, in virtual time.
     pub rest: Duration,
-    /// How many brokers there were.
+    /// The number of brokers that the cluster started with, including the workers of jobs.
     pub brokers: usize,
     /// How many rows the table had at the end.
     pub bundles: usize,
@@ -71,20 +71,20 @@ pub struct ChaosReport {
     pub refused: u64,
     /// The number of client reads that were checked for linearizability.
     pub reads: u64,
-    /// How many increments of counters were acknowledged.
+    /// How many increments of the simulated application's counters were acknowledged.
     pub increments: u64,
     /// How many increments a write-back cache lost for an allowed reason: a crash, a lost session,
-    /// or a failed or overdue `release`.
+    /// a forced move, or a `release` that failed or timed out.
     pub increments_lost: u64,
     /// A hash of the trace: equal for equal runs.
     pub hash: u64,
 }
 
 impl Chaos {
-    /// Creates the run for a seed: faults are injected for `steps` events. Then some of them
-    /// become permanent, and the healthy brokers must serve all that they may. Then all faults
-    /// end, and the cluster must recover. Finally, no cached write may be lost in a planned stop,
-    /// nor in an outage of the engine or of the application's storage.
+    /// Creates a run that injects random faults during its first `steps` simulated events. Then
+    /// some faults become permanent, and the healthy brokers must serve every bundle that they are
+    /// allowed to. Then all faults end, and the cluster must recover. Finally, no cached write may
+    /// be lost in a planned stop, nor in an outage of the engine or of the application's storage.
     #[must_use]
     pub const fn new(seed: u64, steps: u64) -> Self {
         Self {
@@ -113,14 +113,15 @@ impl Chaos {
         self.steps
     }
 
-    /// The kinds of faults to inject.
+    /// Returns the kinds of fault that the run injects: those set with
+    /// [`with_faults`](Self::with_faults), or else those that the seed selects.
     #[must_use]
     pub fn faults(&self) -> Vec<FaultKind> {
         let drawn = || draw_faults(&mut Rng::new(self.seed));
         self.faults.clone().unwrap_or_else(drawn)
     }
 
-    /// The command that reproduces this run.
+    /// Returns the `deedbook simulate` command line that reproduces this run.
     #[must_use]
     pub fn command(&self) -> String {
         let seed = self.seed;
@@ -195,7 +196,8 @@ impl Chaos {
         self.shrink_by(|run| run.run(|_| {}).err())
     }
 
-    /// As [`Self::shrink`]; `fails` returns the failure of a run, if any.
+    /// Searches for a failing run with fewer kinds of fault and fewer events. `fails` executes a
+    /// candidate, and returns its failure, if any. Returns `None` if this run does not fail.
     fn shrink_by(
         &self,
         fails: impl Fn(&Self) -> Option<Box<Failure>>,
@@ -322,7 +324,8 @@ const fn span(min: Duration, max: Duration) -> Span {
     Span { min, max }
 }
 
-/// Draws half of the kinds, or all, or a single one.
+/// Draws the kinds of fault for a run: about half of them, all of them, or a single kind and any
+/// that accompanies it.
 fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
     // The faults of health checks come with those of hooks, outages of the engine with those of the
     // log, and a slow registry with an unreachable one. Drawing them separately would give every
@@ -355,8 +358,9 @@ fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
     kinds
 }
 
-/// Draws a pool that is small for the number of bundles, so that hooks queue and some are refused.
-/// One run in four has enough connections for all, because a queue prevents some races.
+/// Draws a connection pool for the hooks that is small for the number of bundles, so that hooks
+/// queue and some are refused. One run in four has enough connections for all, because a queue
+/// prevents some races.
 fn draw_pool(rng: &mut Rng, ttl: Duration, rows_max: usize) -> HookPool {
     let work = Delays::default().hook;
     let size = match rng.below(4) {
@@ -376,8 +380,8 @@ fn draw_pool(rng: &mut Rng, ttl: Duration, rows_max: usize) -> HookPool {
     }
 }
 
-/// Draws short sessions, so that a few thousand events span many of them, and scales all other
-/// timeouts to match.
+/// Draws broker settings with a session TTL of one to four seconds, so that a few thousand events
+/// span many TTLs, and scales the other timeouts to match.
 fn draw_config(rng: &mut Rng) -> Config {
     let ttl = Duration::from_secs(1 + rng.below(4));
     Config {
@@ -404,7 +408,7 @@ fn draw_config(rng: &mut Rng) -> Config {
     }
 }
 
-/// Draws either a few heavily contended bundles, or hundreds of bundles.
+/// Draws a workload with either a few heavily contended bundles, or up to hundreds of bundles.
 fn draw_workload(rng: &mut Rng, ttl: Duration) -> Workload {
     let rows_max = match rng.below(4) {
         0 => 500,
@@ -433,7 +437,8 @@ mod tests {
     use super::*;
     use crate::sim::Violation;
 
-    /// The run fails from step 700 on if its faults include a pause and a full disk.
+    /// Shrinks a fake run that fails if it has at least 700 steps, and its faults include a pause
+    /// and a full disk.
     #[test]
     fn shrink_finds_the_shortest_failing_run() {
         let fails = |run: &Chaos| {

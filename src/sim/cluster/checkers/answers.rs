@@ -1,4 +1,4 @@
-//! I6: each request is answered once, and in time.
+//! Checks invariant I6: each request is answered exactly once, by its deadline.
 
 use super::Violation;
 use crate::clock::Tick;
@@ -7,7 +7,7 @@ use crate::protocol::Ticket;
 use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
-/// The requests that wait for an answer.
+/// Tracks unanswered requests, to check that each is answered exactly once and by its deadline.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Answers {
     open: BTreeMap<Ticket, Open>,
@@ -16,7 +16,7 @@ pub(in crate::sim) struct Answers {
 #[derive(Debug)]
 struct Open {
     node: NodeId,
-    /// The true time by which it must be answered.
+    /// The request's deadline, on the simulation's clock.
     due: Tick,
 }
 
@@ -39,14 +39,14 @@ impl Answers {
         }
     }
 
-    /// A process resumes after a pause: requests that were due meanwhile are due now.
+    /// Extends to `now` the deadlines that a process has missed while it was paused.
     pub(in crate::sim) fn on_resume(&mut self, node: NodeId, now: Tick) {
         for open in self.open.values_mut().filter(|open| open.node == node) {
             open.due = open.due.max(now);
         }
     }
 
-    /// A process has exited. Returns its unanswered requests.
+    /// Removes and returns the unanswered requests of a process that has exited.
     pub(in crate::sim) fn on_exit(&mut self, node: NodeId) -> Vec<Ticket> {
         let lost = self.open.iter().filter(|(_, open)| open.node == node);
         let lost: Vec<Ticket> = lost.map(|(ticket, _)| *ticket).collect();
@@ -60,7 +60,8 @@ impl Answers {
         self.open.values().any(|open| open.node == node)
     }
 
-    /// The oldest request without an answer.
+    /// Returns the ticket, the process and the deadline of the oldest unanswered request, if there
+    /// is one.
     pub(in crate::sim) fn first_open(&self) -> Option<(Ticket, NodeId, Tick)> {
         let (ticket, open) = self.open.first_key_value()?;
         Some((*ticket, open.node, open.due))

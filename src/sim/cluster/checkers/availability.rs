@@ -1,5 +1,5 @@
-//! While a healthy broker may serve a key, the key is served within a bound, whether or not a
-//! client asks for it.
+//! Checks that a key is served within a time limit whenever a healthy broker may serve it, whether
+//! or not a client asks for it.
 //!
 //! This applies to a wanted bundle: from its first assignment or `place` until an operator unloads
 //! it.
@@ -12,16 +12,18 @@ use crate::table::{Applied, Destination};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The bundles that must be served.
+/// Tracks the bundles that must be served, and checks that none stays unserved for too long.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Availability {
-    /// Each with its outage, if it was seen unserved although a broker was healthy.
+    /// The bundles that must be served, each with its current outage if it was seen unserved
+    /// although a healthy broker could serve it.
     wanted: BTreeMap<BundleId, Option<Outage>>,
-    /// The versions of rows that may be freed on purpose.
+    /// The bundles and row versions whose next change may legitimately leave the bundle free, as
+    /// after a request to unload it.
     may_free: BTreeSet<(BundleId, Position)>,
-    /// The bundles that a forced command may free in any version.
+    /// The bundles for which a forced unload was requested. Any later change may leave them free.
     forced: BTreeSet<BundleId>,
-    /// When to check next.
+    /// When the next periodic check of availability is due.
     pub(in crate::sim) due: Tick,
     disturbed: Tick,
 }
@@ -29,7 +31,8 @@ pub(in crate::sim) struct Availability {
 #[derive(Clone, Copy, Debug)]
 struct Outage {
     since: Tick,
-    /// The largest bound so far. A fault that has ended may already have used up its share.
+    /// How long the outage may last: the largest limit computed since it began. The limit never
+    /// shrinks, because a fault that has ended may already have delayed the recovery.
     allowed: Duration,
 }
 
@@ -39,8 +42,8 @@ impl Availability {
         self.wanted.keys()
     }
 
-    /// When a process last started, began to close or ended, or the operator acted. Unlike a
-    /// membership change, brokers cannot cause this themselves.
+    /// Returns when a process last started, began to close or ended, or the operator last acted.
+    /// Unlike a membership change, brokers cannot cause this themselves.
     pub(in crate::sim) const fn disturbed(&self) -> Tick {
         self.disturbed
     }
@@ -49,7 +52,7 @@ impl Availability {
         self.disturbed = now;
     }
 
-    /// The bundle must be served from now on.
+    /// Requires `bundle` to be served from now on.
     pub(in crate::sim) fn want(&mut self, bundle: &BundleId) {
         self.wanted.entry(bundle.clone()).or_default();
     }
@@ -59,12 +62,12 @@ impl Availability {
         self.may_free.insert((bundle.clone(), version));
     }
 
-    /// Allows any change to leave the bundle free.
+    /// Records a forced unload, after which any change may leave `bundle` free.
     pub(in crate::sim) fn force_unload(&mut self, bundle: &BundleId) {
         self.forced.insert(bundle.clone());
     }
 
-    /// Processes an entry of the history.
+    /// Updates the set of bundles that must be served from the accepted changes of a log entry.
     pub(in crate::sim) fn on_entry(&mut self, applied: &Applied) {
         for change in applied.outcome.iter().flatten() {
             let version = Row::version_of(change.before.as_ref());
@@ -86,15 +89,16 @@ impl Availability {
         }
     }
 
-    /// A process serves the bundle.
+    /// Records that a process serves `bundle`, which ends its outage.
     pub(in crate::sim) fn served(&mut self, bundle: &BundleId) {
         if let Some(outage) = self.wanted.get_mut(bundle) {
             *outage = None;
         }
     }
 
-    /// Checks all bundles, and returns how many wait for an owner. Time before `stable_since` does
-    /// not count. `bound` is `None` for a bundle that is served or has no healthy broker.
+    /// Checks that no wanted bundle has been unserved for longer than `bound` allows, and returns
+    /// how many are still waiting. Time before `stable_since` does not count. `bound` returns
+    /// `None` for a bundle that is served or has no healthy broker.
     pub(in crate::sim) fn check(
         &mut self,
         now: Tick,
@@ -127,7 +131,7 @@ impl Availability {
     }
 }
 
-/// Whether a record leaves its bundle without a next owner.
+/// Returns whether `record` makes its bundle free, or releases it without a destination.
 pub(super) const fn frees(record: &Record) -> bool {
     matches!(
         record,
@@ -149,7 +153,7 @@ mod tests {
         "t/n/0x00000000_0xffffffff".parse().unwrap()
     }
 
-    /// The bundle was assigned at position 2.
+    /// Returns a checker that has seen the test bundle being assigned.
     fn assigned() -> Availability {
         let mut availability = Availability::default();
         let destination = "a".parse().unwrap();

@@ -1,4 +1,5 @@
-//! I4: the fences of a key's successive owners grow, so that storage can refuse former owners.
+//! Checks invariant I4: the fencing tokens of a key's successive owners increase, so that storage
+//! can reject former owners.
 
 use super::Violation;
 use super::key_map::{overlapping, overwrite};
@@ -7,11 +8,12 @@ use crate::state::{Row, State};
 use crate::table::Applied;
 use std::collections::BTreeMap;
 
-/// The last owner of each part of a key space, and the last fence.
+/// Tracks the latest owner and fencing token of each key range, to check that tokens increase.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Fences {
     owners: BTreeMap<BundleId, (Fence, Holder)>,
-    /// Includes assigned bundles, which their brokers acquire before they own them.
+    /// The latest fencing token of each key range. This includes bundles that are still being
+    /// assigned, because a broker acquires a bundle before it owns it.
     newest: BTreeMap<BundleId, Fence>,
 }
 
@@ -21,8 +23,8 @@ fn owner_of(row: &Row) -> Option<(&Holder, Fence)> {
 }
 
 impl Fences {
-    /// Checks an entry of the history: the new owner of keys has a higher fence than the one
-    /// before.
+    /// Checks that each new owner in a log entry has a higher fencing token than the previous
+    /// owners of its keys.
     pub(in crate::sim) fn check_entry(&mut self, applied: &Applied) -> Result<(), Violation> {
         for change in applied.outcome.iter().flatten() {
             let Some(row) = &change.after else { continue };
@@ -58,7 +60,8 @@ impl Fences {
         Ok(())
     }
 
-    /// Whether the key was owned or assigned with a higher fence.
+    /// Returns whether `fence` is outdated, because the key has since been owned or assigned with a
+    /// higher fencing token.
     pub(in crate::sim) fn is_former(&self, namespace: &Namespace, key: u32, fence: Fence) -> bool {
         KeyRange::new(key, key.saturating_add(1)).is_ok_and(|range| {
             let key = BundleId::new(namespace.clone(), range);

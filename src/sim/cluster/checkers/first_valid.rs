@@ -1,4 +1,4 @@
-//! I2: of conflicting changes the first valid one wins, for every reader.
+//! Checks invariant I2: of conflicting changes, the first valid one wins, for every reader.
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, Position};
@@ -6,10 +6,11 @@ use crate::log::Payload;
 use crate::table::Applied;
 use std::collections::BTreeMap;
 
-/// The number of positions whose outcome is kept.
+/// The number of recent log entries for which the checker remembers whether they were accepted.
 const KEPT: usize = 1 << 16;
 
-/// Which entries of the history were accepted.
+/// Tracks which log entries were accepted, to check that only one of conflicting changes wins, and
+/// that all brokers agree on it.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct FirstValid {
     accepted: BTreeMap<Position, bool>,
@@ -18,7 +19,8 @@ pub(in crate::sim) struct FirstValid {
 }
 
 impl FirstValid {
-    /// Checks an entry of the history: no version of a bundle is changed twice.
+    /// Records whether a log entry was accepted, and checks that no version of a bundle is changed
+    /// twice.
     pub(in crate::sim) fn check_entry(
         &mut self,
         payload: &Payload,
@@ -49,7 +51,8 @@ impl FirstValid {
         Ok(())
     }
 
-    /// Checks that a reader accepts and rejects the same entries.
+    /// Checks that `broker` has accepted or rejected an entry just as the simulator's own reader of
+    /// the log did.
     pub(in crate::sim) fn check(
         &self,
         broker: &BrokerId,

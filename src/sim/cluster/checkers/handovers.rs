@@ -1,6 +1,6 @@
-//! For any key, `release` of the old holder ends before `acquire` of the next one begins, even if
-//! the key has moved to another bundle. A process that closes has called `release` for all that it
-//! held.
+//! Checks the order of hooks: for any key, `release` of the old holder ends before `acquire` of the
+//! next one begins, even if the key has moved to another bundle. A process that closes must have
+//! called `release` for every bundle that it held.
 //!
 //! The exceptions are a dead holder and an overdue hook. Between two processes, a bundle that the
 //! first one never served does not count, and neither does an outdated `acquire` of a broker that
@@ -13,7 +13,8 @@ use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
-/// What the simulator knows, independently of what brokers believe.
+/// The actual state of processes and sessions, which the simulator knows regardless of what brokers
+/// believe.
 pub(in crate::sim) trait GroundTruth {
     fn broker(&self, node: NodeId) -> &BrokerId;
     /// The time on the clock of a process.
@@ -21,11 +22,13 @@ pub(in crate::sim) trait GroundTruth {
     fn is_alive(&self, session: SessionToken) -> bool;
 }
 
-/// The bundles of each live process, from the call of `acquire` to the end of `release`.
+/// Tracks the bundles that each live process holds, from the call of `acquire` to the end of
+/// `release`, to check that two holders of a key do not overlap.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Handovers {
     holdings: BTreeMap<NodeId, BTreeMap<BundleId, Holding>>,
-    /// The bundles whose hooks a forced command may have cut short.
+    /// The bundles for which a forced transfer or unload was requested. Their keys are exempt from
+    /// the check that `release` precedes `acquire`.
     forced: Vec<BundleId>,
 }
 
@@ -35,9 +38,10 @@ struct Holding {
     session: SessionToken,
     is_acquiring: bool,
     has_served: bool,
-    /// When the bundle's running hook is overdue, on the clock of its process.
+    /// When the bundle's running hook times out, on the clock of its process; `None` if no hook is
+    /// running.
     deadline: Option<Tick>,
-    /// Whether a hook was overdue since the bundle was last served.
+    /// Whether a hook has exceeded its timeout since the bundle was last served.
     was_overdue: bool,
 }
 
@@ -48,7 +52,8 @@ impl Holding {
 }
 
 impl Handovers {
-    /// Checks that a process may call `acquire` now.
+    /// Checks that a process may call `acquire` now, because no earlier holder of the bundle's keys
+    /// still has to finish `release`.
     pub(in crate::sim) fn check_acquire(
         &self,
         node: NodeId,
@@ -79,7 +84,8 @@ impl Handovers {
         Ok(())
     }
 
-    /// An operator forces a bundle to move. Its hooks may overlap from now on.
+    /// Records a forced transfer or unload of `bundle`. From now on, `acquire` of its keys need not
+    /// wait for `release`.
     pub(in crate::sim) fn force(&mut self, bundle: &BundleId) {
         self.forced.push(bundle.clone());
     }
@@ -88,7 +94,7 @@ impl Handovers {
         self.forced.iter().any(|forced| forced.overlaps(bundle))
     }
 
-    /// A process calls `acquire`.
+    /// Records that a process has called `acquire`, and holds `bundle` from now on.
     pub(in crate::sim) fn on_acquire(
         &mut self,
         node: NodeId,
@@ -108,8 +114,8 @@ impl Handovers {
         holdings.insert(bundle.clone(), holding);
     }
 
-    /// Sets the deadline when a hook is called or reports progress, and clears it when the hook
-    /// ends. Times are local to the process.
+    /// Sets the deadline of a bundle's hook when the hook is called or reports progress, or clears
+    /// it with `None` when the hook ends. Times are local to the process.
     pub(in crate::sim) fn set_deadline(
         &mut self,
         node: NodeId,
@@ -124,7 +130,8 @@ impl Handovers {
         }
     }
 
-    /// A process serves a bundle.
+    /// Records that a process serves `bundle`, so that the next owner has to wait for its
+    /// `release`.
     pub(in crate::sim) fn on_serving(&mut self, node: NodeId, bundle: &BundleId) {
         if let Some(holding) = self.holding_mut(node, bundle) {
             holding.has_served = true;
@@ -132,19 +139,21 @@ impl Handovers {
         }
     }
 
-    /// A `release` has ended, or an `acquire` has failed.
+    /// Records that a process no longer holds `bundle`, because `release` has ended or `acquire`
+    /// has failed.
     pub(in crate::sim) fn on_released(&mut self, node: NodeId, bundle: &BundleId) {
         if let Some(holdings) = self.holdings.get_mut(&node) {
             holdings.remove(bundle);
         }
     }
 
-    /// A process has ended.
+    /// Forgets the bundles of a process that has exited.
     pub(in crate::sim) fn on_exit(&mut self, node: NodeId) {
         self.holdings.remove(&node);
     }
 
-    /// Checks a process that closes: it holds only bundles whose hook outlasts the close timeout.
+    /// Checks that a process that has closed holds no bundles, except those whose hook is still
+    /// running.
     pub(in crate::sim) fn check_closed(
         &self,
         node: NodeId,
@@ -160,7 +169,8 @@ impl Handovers {
         }
     }
 
-    /// Whether the next holder need not wait for this one.
+    /// Returns whether `node` holds `bundle` but the next owner need not wait for its `release`,
+    /// because its session has ended, its hook has timed out, or the move was forced.
     pub(in crate::sim) fn is_exempt(
         &self,
         node: NodeId,
@@ -174,7 +184,8 @@ impl Handovers {
         })
     }
 
-    /// The live process that is still in the `acquire` of this ownership, and not overdue.
+    /// Returns the process that is still running `acquire` for `bundle` with `fence`. Returns
+    /// `None` if there is none, or if it is [exempt](Self::is_exempt).
     pub(in crate::sim) fn acquiring(
         &self,
         bundle: &BundleId,
@@ -242,7 +253,7 @@ mod tests {
         BundleId::new("t/n".parse().unwrap(), KeyRange::new(lower, upper).unwrap())
     }
 
-    /// `OLD` serves the keys 10 to 20.
+    /// Returns a checker in which the process `OLD` serves the keys 10 to 20.
     fn served() -> Handovers {
         let mut handovers = Handovers::default();
         assert!(acquires(

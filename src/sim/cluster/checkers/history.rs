@@ -1,4 +1,4 @@
-//! The whole history of the log. Every reader is compared with it.
+//! The simulator's own reader of the whole log, with which every broker's table is compared.
 
 use super::{Fences, FirstValid, Leaders, OneFold, Violation, check_whole};
 use crate::ids::Position;
@@ -6,7 +6,8 @@ use crate::log::{MemberLog, Members, Payload, Tail, TailItem};
 use crate::state::{Row, State};
 use crate::table::{Applied, Table};
 
-/// The table of the whole log, and the checkers that follow it.
+/// The simulator's own reader of the whole log. It keeps the reference table and member list, and
+/// checks each entry against the invariants.
 #[derive(Debug)]
 pub(in crate::sim) struct History {
     tail: Box<dyn Tail>,
@@ -20,7 +21,8 @@ pub(in crate::sim) struct History {
     pub(in crate::sim) assigned: usize,
 }
 
-/// One payload of the log.
+/// A record that [`History`] has read, with the result of applying it to the table. `applied` is
+/// `None` for a membership record.
 #[derive(Debug)]
 pub(in crate::sim) struct HistoryItem {
     pub(in crate::sim) position: Position,
@@ -49,8 +51,8 @@ impl History {
         Ok(())
     }
 
-    /// Continues from an older table, after the log has lost its tail. The fences of the lost part
-    /// are kept, so that none can be used again.
+    /// Resets the reference table to an older one, after the log has lost its newest entries. The
+    /// fencing tokens of the lost entries are remembered, so that reusing one is a violation.
     pub(in crate::sim) fn continue_from(&mut self, table: Table) {
         self.assigned = table
             .rows()
@@ -61,7 +63,7 @@ impl History {
         self.table = table;
     }
 
-    /// Reads and checks the new payloads.
+    /// Applies, checks and returns the records that were appended since the last call.
     pub(in crate::sim) fn read(&mut self) -> Result<Vec<HistoryItem>, Violation> {
         let mut all = Vec::new();
         while let Some(item) = self.tail.poll()? {

@@ -1,7 +1,11 @@
-//! I7: hooks of one bundle run one at a time, and each acquire is followed by exactly one release
-//! once the row no longer names this session with that fence. I4: two live processes never acquire
-//! a bundle with the same fence, as storage could not tell them apart. A preparation that does not
-//! fail is followed by exactly one acquire or cancel.
+//! Checks the sequence of hook calls.
+//!
+//! By invariant I7, the hooks of one bundle run one at a time, and each `acquire` is followed by
+//! exactly one `release` once the row no longer names that session and fencing token. A `prepare`
+//! that does not fail is followed by exactly one `acquire` or `cancel`.
+//!
+//! By invariant I4, two live processes never acquire a bundle with the same fencing token, because
+//! storage could not tell them apart.
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, Fence};
@@ -9,7 +13,7 @@ use crate::protocol::{Hook, Preparation, Protocol};
 use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
 
-/// The hooks of all processes.
+/// Tracks the hook calls of all processes, to check that they come in a valid order.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Hooks {
     running: BTreeMap<(NodeId, BundleId), Hook>,
@@ -17,12 +21,14 @@ pub(in crate::sim) struct Hooks {
     acquired: BTreeMap<(NodeId, BundleId), Fence>,
     /// The live process that acquired a bundle with a fence, or tried to.
     fences: BTreeMap<(BundleId, Fence), NodeId>,
-    /// The bundles that are prepared, and whether their hook still runs.
+    /// The bundles that each process prepares or has prepared. The value is `true` while `prepare`
+    /// is still running.
     prepared: BTreeMap<(NodeId, BundleId), bool>,
 }
 
 impl Hooks {
-    /// A hook begins.
+    /// Records a call of `acquire`, `split` or `release`, and checks that its order and its fencing
+    /// token are valid.
     pub(in crate::sim) fn on_call(
         &mut self,
         node: NodeId,
@@ -62,7 +68,8 @@ impl Hooks {
         Ok(())
     }
 
-    /// A preparation begins or is cancelled.
+    /// Records that a preparation begins or is cancelled. Fails if it begins for a bundle that is
+    /// already prepared or acquired, or if there is none to cancel.
     pub(in crate::sim) fn on_preparation(
         &mut self,
         node: NodeId,
@@ -93,7 +100,8 @@ impl Hooks {
         })
     }
 
-    /// The hook of a bundle ends. A release that fails counts as done.
+    /// Records the end of a bundle's running hook, which succeeded if `is_done` is true. The bundle
+    /// counts as released even if `release` failed.
     pub(in crate::sim) fn on_end(&mut self, node: NodeId, bundle: &BundleId, is_done: bool) {
         let key = (node, bundle.clone());
         match self.running.remove(&key) {
@@ -105,7 +113,7 @@ impl Hooks {
         }
     }
 
-    /// A process has ended: its hooks and its bundles are gone.
+    /// Forgets the hooks and bundles of a process that has exited.
     pub(in crate::sim) fn on_exit(&mut self, node: NodeId) {
         self.running.retain(|(other, _), _| *other != node);
         self.acquired.retain(|(other, _), _| *other != node);
@@ -113,7 +121,8 @@ impl Hooks {
         self.fences.retain(|_, other| *other != node);
     }
 
-    /// Compares the acquired bundles of a quiescent process with its table.
+    /// Checks that a quiescent process has acquired exactly the bundles that its table says it
+    /// serves, with the same fencing tokens, and has no preparation left.
     pub(in crate::sim) fn check_quiescent(
         &self,
         node: NodeId,

@@ -1,18 +1,20 @@
-//! I10: the horizon never moves back, and no entry at or above it is trimmed.
+//! Checks invariant I10: the snapshot's horizon (the first position that it does not cover) never
+//! moves back, and no entry at or above it is trimmed.
 
 use super::Violation;
 use crate::ids::Position;
 
-/// The highest horizon so far.
+/// Tracks the highest log position that snapshots have reached, to check that it never moves back.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Horizon {
     highest: Position,
-    /// The horizon of the last snapshot that was checked.
+    /// The horizon (the first log position not covered) of the last snapshot that was checked.
     checked: Position,
 }
 
 impl Horizon {
-    /// Checks the committed horizon and the first position that can still be read.
+    /// Checks that the committed snapshot's `horizon` has not moved back, and that `first`, the
+    /// oldest readable log position, is not above it.
     pub(in crate::sim) fn check(
         &mut self,
         horizon: Position,
@@ -30,7 +32,8 @@ impl Horizon {
         Ok(())
     }
 
-    /// Whether the snapshot of this horizon was not checked yet; from now on it counts as checked.
+    /// Marks the snapshot at `horizon` as checked, and returns whether it differs from the last one
+    /// checked.
     pub(in crate::sim) fn is_new(&mut self, horizon: Position) -> bool {
         std::mem::replace(&mut self.checked, horizon) != horizon
     }

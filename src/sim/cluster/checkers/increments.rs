@@ -1,28 +1,31 @@
-//! No acknowledged increment of a counter is lost or counted twice.
+//! Checks that no acknowledged increment of the simulated application's counters is lost or counted
+//! twice.
 //!
-//! A write-through increment is never lost. One in a write-back cache may be lost only if its owner
-//! crashes or loses its session, or if a hook of the owner fails to release it or is overdue.
+//! A write-through increment must never be lost. An increment in a write-back cache may be lost
+//! only if its owner crashes or loses its session, `release` fails, a hook times out, or an
+//! operator forces the move.
 
 use super::Violation;
 use crate::ids::Namespace;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A key in its namespace.
+/// A namespace, and a hashed key in that namespace.
 pub(in crate::sim) type Key = (Namespace, u32);
 
-/// The increments that were acknowledged.
+/// Tracks the acknowledged increments of all counters, to check that none is lost or counted twice.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Increments {
     numbers: u64,
-    /// By key and number, and whether each may be lost.
+    /// The IDs of each key's acknowledged increments. The value is `true` if the increment is
+    /// allowed to be lost.
     known: BTreeMap<Key, BTreeMap<u64, bool>>,
     pub(in crate::sim) acknowledged: u64,
-    /// How many were lost for one of the allowed reasons.
+    /// The number of increments that were lost for an allowed reason, such as their owner's crash.
     pub(in crate::sim) lost: u64,
 }
 
 impl Increments {
-    /// A number for a new increment.
+    /// Allocates a unique ID for a new increment.
     pub(in crate::sim) const fn next_number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
@@ -46,7 +49,8 @@ impl Increments {
         }
     }
 
-    /// Checks the value that clients get from now on.
+    /// Checks a counter's value, given in `count` as the IDs of its increments. No ID may occur
+    /// twice, and no acknowledged increment may be missing unless its loss was allowed.
     pub(in crate::sim) fn check(&mut self, key: &Key, count: &[u64]) -> Result<(), Violation> {
         let wrong = |increment, wrong| Violation::WrongCount {
             namespace: key.0.clone(),

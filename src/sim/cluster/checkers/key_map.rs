@@ -1,9 +1,10 @@
-//! Values by key range, found in logarithmic time.
+//! Looks up and overwrites key ranges in a sorted map of disjoint bundles.
 
 use crate::ids::{BundleId, KeyRange};
 use std::collections::BTreeMap;
 
-/// The entries whose keys overlap `bundle`, last first. The bundles of `map` must be disjoint.
+/// Returns the entries of `map` whose bundles overlap `bundle`, in descending order. The bundles of
+/// `map` must be disjoint.
 pub(in crate::sim) fn overlapping<'a, V>(
     map: &'a BTreeMap<BundleId, V>,
     bundle: &'a BundleId,
@@ -31,7 +32,8 @@ pub(in crate::sim) fn overwrite<V: Clone>(
     map.insert(bundle.clone(), value);
 }
 
-/// A range in the namespace of `bundle`, unless it is empty.
+/// Returns the bundle from `lower` to `upper` in the namespace of `bundle`, or `None` if that range
+/// is empty.
 fn part(bundle: &BundleId, lower: u32, upper: u32) -> Option<BundleId> {
     let range = KeyRange::new(lower, upper).ok()?;
     Some(BundleId::new(bundle.namespace().clone(), range))

@@ -1,18 +1,18 @@
-//! Once a newer leader has written, entries of an older one are rejected.
+//! Checks that the entries of an older leader are rejected once a newer leader has written.
 
 use super::Violation;
 use crate::ids::Epoch;
 use crate::log::Payload;
 use crate::table::Applied;
 
-/// The newest epoch of an accepted entry.
+/// Tracks the newest epoch of any accepted entry, to detect accepted entries of former leaders.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Leaders {
     newest: Epoch,
 }
 
 impl Leaders {
-    /// Checks an entry of the history.
+    /// Checks that an accepted entry's epoch is not older than that of an earlier accepted entry.
     pub(in crate::sim) fn check_entry(
         &mut self,
         payload: &Payload,

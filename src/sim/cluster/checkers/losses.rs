@@ -1,8 +1,8 @@
-//! I13: planned stops with enough time and shared outages lose no acknowledged write, and a broker
-//! that loses one without crashing reports it.
+//! Checks invariant I13: planned stops with enough time, and outages that all brokers share, lose
+//! no acknowledged write. A broker that loses a write without crashing must report it.
 //!
-//! A loss is what happens to the application's data, whatever the protocol believes: a process
-//! drops increments that only its cache has.
+//! A loss is detected in the application's data, independently of the protocol: a process drops
+//! increments that only its cache has.
 
 use super::{GroundTruth, Violation};
 use crate::ids::{BundleId, Fence};
@@ -13,23 +13,28 @@ use crate::sim::cluster::data::counters::Counters;
 use crate::sim::cluster::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The bundles that have lost writes in a live process.
+/// Tracks the cached writes that processes lose without crashing, to check that each loss is
+/// allowed and reported.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Losses {
-    /// Whether no broker fails and all stops have enough time, so that any loss is a violation.
+    /// Whether even a reported loss is a violation. This is set when no broker fails and all stops
+    /// have enough time.
     pub(in crate::sim) are_forbidden: bool,
     /// The bundles that have lost writes so far.
     pub(in crate::sim) bundles: BTreeSet<BundleId>,
-    /// The loss in the hook whose end the protocol is about to process.
+    /// The bundle whose hook has just ended with lost writes. The broker must report the loss in
+    /// its next protocol step.
     unchecked: Option<BundleId>,
-    /// The losses of each process during its drain or close.
+    /// The bundles whose writes each process lost while it was draining or closing.
     while_leaving: BTreeMap<NodeId, Vec<BundleId>>,
-    /// The ownerships that were listed while their hook was overdue. A hook can outlast its listing.
+    /// The bundles, with their fencing tokens, that a broker listed as recent losses while their
+    /// hook was past its timeout. They are remembered because the hook may still run after that
+    /// list has dropped them.
     listed_overdue: BTreeSet<(BundleId, Fence)>,
 }
 
 impl Losses {
-    /// A hook ends, and its process drops unflushed writes.
+    /// Records that a process drops unflushed writes of `bundle` at the end of a hook.
     pub(in crate::sim) fn on_loss(&mut self, world: &World, id: NodeId, bundle: &BundleId) {
         self.unchecked = Some(bundle.clone());
         let node = world.node(id);
@@ -41,7 +46,8 @@ impl Losses {
         }
     }
 
-    /// Checks that a process lists a loss as soon as the hook has ended.
+    /// Checks, after a protocol step, that any loss of writes in the hook that just ended is
+    /// allowed and is among the broker's reported losses.
     pub(super) fn check_step(&mut self, node: &Node) -> Result<(), Violation> {
         let Some(bundle) = self.unchecked.take() else {
             return Ok(());
@@ -49,8 +55,9 @@ impl Losses {
         self.check(node, &bundle, is_listed(node, &bundle), "its problems")
     }
 
-    /// Checks the writes behind overdue hooks, which may never end. They are lost once the next owner
-    /// has fenced storage, and must be listed once their process knows that the bundle has moved.
+    /// Checks the unflushed writes of bundles whose hook has exceeded its timeout, and may never
+    /// end. The writes are lost once the next owner has fenced storage, and their process must
+    /// report that once it knows that the bundle has moved.
     pub(in crate::sim) fn check_overdue(
         &mut self,
         world: &World,
@@ -78,7 +85,8 @@ impl Losses {
         Ok(())
     }
 
-    /// Checks that the report of `close` has the earlier losses, and all that is still unflushed.
+    /// Checks that the report of `close` lists every bundle that lost writes while the process was
+    /// leaving, or that still has unflushed writes.
     pub(super) fn check_closed(
         &mut self,
         id: NodeId,
@@ -126,8 +134,8 @@ fn is_listed(node: &Node, bundle: &BundleId) -> bool {
     node.protocol.recent_losses().any(|listed| listed == bundle)
 }
 
-/// Whether a process has seen in a member list that it is drained. An unhealthy broker sets the same
-/// mark itself, which is no drain.
+/// Returns whether a process's own member list shows it as draining. Returns `false` if its health
+/// check has failed in this session, because an unhealthy broker sets that flag itself.
 fn is_draining(node: &Node) -> bool {
     let Some((own, members)) = node.protocol.session().zip(node.protocol.members()) else {
         return false;

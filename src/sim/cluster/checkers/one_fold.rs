@@ -1,22 +1,24 @@
-//! I1: all readers have the same table at the same position, whichever snapshot they started from.
+//! Checks invariant I1: all readers have the same table at the same position, whichever snapshot
+//! they started from.
 
 use super::Violation;
 use crate::ids::{BrokerId, Position};
 use crate::table::{Digest, Table};
 use std::collections::BTreeMap;
 
-/// The number of positions whose digest is kept.
+/// The maximum number of table digests that the checker remembers.
 const KEPT: usize = 1 << 16;
 
-/// The digest of the whole log's table at each position.
+/// Digests of the reference table at recent log positions, with which the tables of brokers and
+/// snapshots are compared.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct OneFold {
     digests: BTreeMap<Position, Digest>,
 }
 
 impl OneFold {
-    /// Records the digest of the whole log's table. Its cost grows with the table, so large tables
-    /// are compared less often.
+    /// Records the digest of the reference table `whole` at its current position. Skips some
+    /// positions for a large table, whose digest is expensive.
     pub(in crate::sim) fn record(&mut self, whole: &Table) {
         let stride = 1 + u64::try_from(whole.row_count() / 64).unwrap_or(0);
         if !whole.next().get().is_multiple_of(stride) {
@@ -28,7 +30,8 @@ impl OneFold {
         self.digests.insert(whole.next(), whole.stored_digest());
     }
 
-    /// Compares the table of a snapshot.
+    /// Checks that a table loaded from a snapshot equals the reference table at the same position,
+    /// if the digest at that position was recorded.
     pub(in crate::sim) fn check_snapshot(&self, table: &Table) -> Result<(), Violation> {
         let found = table.stored_digest();
         match self.digests.get(&table.next()) {
@@ -41,7 +44,8 @@ impl OneFold {
         }
     }
 
-    /// Compares a reader's table, if the digest at its position is known.
+    /// Checks that a broker's table equals the reference table at the same position, if the digest
+    /// at that position was recorded.
     pub(in crate::sim) fn check(&self, broker: &BrokerId, table: &Table) -> Result<(), Violation> {
         let Some(&expected) = self.digests.get(&table.next()) else {
             return Ok(());

@@ -1,4 +1,5 @@
-//! I3: two processes never serve overlapping keys at the same time, each judging by its own clock.
+//! Checks invariant I3: two processes never serve overlapping keys at the same time, each judging
+//! by its own clock.
 
 use super::Violation;
 use super::key_map::overlapping;
@@ -6,10 +7,11 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
 use crate::sim::cluster::broker::node::{Node, ProcessState};
 
-/// Compares the bundles that one process serves with those of all others, at one true time.
+/// Checks that, at the simulation time `now`, no other running process serves a key of the bundles
+/// in `added`, which the process `own` has begun to serve.
 ///
-/// Only its own steps add to the bundles that a process serves, so it is enough to check after each
-/// step what that step has added. A paused process answers nothing.
+/// A process gains bundles only in its own protocol steps, so it is enough to check the bundles
+/// that each step adds. Paused processes are ignored, because they answer no requests.
 pub(in crate::sim) fn check_one_owner(
     nodes: &[Node],
     own: &Node,

@@ -1,4 +1,5 @@
-//! I11: the bundles of a dead broker, and those stuck in flight, find a live owner in bounded time.
+//! Checks invariant I11: the bundles of a dead broker, and those stuck in flight, get a live owner
+//! in bounded time.
 
 use super::Violation;
 use crate::clock::Tick;
@@ -10,39 +11,42 @@ use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Since when each bundle has had no live owner.
+/// Tracks since when each orphaned bundle has had no live owner, to check that it gets one in time.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Orphans {
     since: BTreeMap<BundleId, Tick>,
     /// The last time at which a member joined or left, the leader changed, or there was a fault.
     disturbed: Tick,
-    /// The last time at which hooks were broken. The availability checker applies meanwhile.
+    /// The last time at which faults or missing brokers could have kept a bundle from being
+    /// acquired. Waiting before this time is judged only by the availability checker.
     suspended: Tick,
 }
 
 impl Orphans {
-    /// Records a disturbance that lasts until this time. The leader may have to start over after
-    /// it.
+    /// Records a fault or membership change that lasts until `until`. The time limit for orphaned
+    /// bundles restarts then, because the leader may have to start over.
     pub(in crate::sim) fn disturb(&mut self, until: Tick) {
         self.disturbed = self.disturbed.max(until);
     }
 
-    /// Records that hooks are broken, so that a bundle may find no broker that can acquire it.
+    /// Restarts the time limit for orphaned bundles at `now`, because there may be no broker that
+    /// can acquire them.
     pub(in crate::sim) const fn suspend(&mut self, now: Tick) {
         self.suspended = now;
     }
 
-    /// The end of the last disturbance.
+    /// Returns when the last fault or membership change ended, or will end.
     pub(in crate::sim) const fn stable_since(&self) -> Tick {
         self.disturbed
     }
 
-    /// Whether there was no disturbance since then.
+    /// Returns whether there has been no fault or membership change at or after `moment`.
     pub(in crate::sim) fn is_stable_since(&self, moment: Tick) -> bool {
         self.disturbed < moment
     }
 
-    /// Checks all bundles.
+    /// Checks that no bundle has belonged to a dead session, or waited for its next owner, for
+    /// longer than [`Self::bound`]. Time before the last fault or membership change does not count.
     pub(in crate::sim) fn check(
         &mut self,
         now: Tick,
@@ -78,8 +82,8 @@ impl Orphans {
         Ok(())
     }
 
-    /// The longest time without a live owner: the sum of the configured times by a slow clock, and
-    /// some seconds for messages.
+    /// Returns how long a bundle may be without a live owner: the sum of the configured failover
+    /// timeouts on the slowest allowed clock, plus five seconds for messages.
     pub(in crate::sim) fn bound(config: &Config) -> Duration {
         let bound = config.session_ttl
             + config.takeover_delay()
@@ -90,7 +94,8 @@ impl Orphans {
     }
 }
 
-/// Whether the bundle has no holder, and is being assigned to a broker.
+/// Returns whether the row's bundle is being assigned to a specific broker, or is being split
+/// without an owner.
 fn is_awaiting_destination(row: &Row) -> bool {
     match &row.record {
         // The availability checker covers a bundle that waits for the leader.

@@ -1,6 +1,6 @@
-//! Answers to commands are true: a command that is done has its entry in the log, and the entry of
-//! one that failed is never accepted, however late it arrives. An answer that leaves the outcome
-//! open is always allowed.
+//! Checks that the answers to commands match the log: a successful command has an accepted entry,
+//! and the entry of a failed command is never accepted, however late it arrives. An answer that
+//! leaves the outcome open is always allowed.
 
 use super::Violation;
 use crate::ids::{BrokerId, BundleId, EntryId, Namespace};
@@ -9,10 +9,11 @@ use crate::state::{Body, Change, Entry, Record, Rejection};
 use crate::table::{Applied, Destination, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The number of commands that are kept.
+/// The maximum number of commands whose log entries the checker remembers.
 const KEPT: usize = 1 << 16;
 
-/// The commands whose entries are known.
+/// Links commands to the log entries that they wrote, to check that each answer matches the entry's
+/// outcome.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Outcomes {
     entries: BTreeMap<Ticket, EntryId>,
@@ -21,22 +22,26 @@ pub(in crate::sim) struct Outcomes {
     rejected: BTreeSet<EntryId>,
 }
 
-/// The command that wrote an entry.
+/// A command that has sent an entry to the log, with what is known of the entry's outcome and the
+/// command's answer.
 #[derive(Debug)]
 struct Written {
     command: TrackedCommand,
-    /// The bundle to which the entry gives a new destination.
+    /// The bundle that the entry assigns or transfers, or `None` for any other kind of entry.
     moves: Option<BundleId>,
-    /// Whether the entry is in the log and was accepted.
+    /// Whether the command's entry is in the log and was accepted.
     is_accepted: bool,
-    /// Whether the command may be done although its entry was rejected: another command may have
-    /// deleted the namespace, or a later entry of the session has done it.
+    /// Whether the command may succeed although its own entry was rejected, because another entry
+    /// can do its work: another deletion of the namespace, a retry by the same session, or the
+    /// owner's cancellation of a split.
     is_shared: bool,
-    /// The broker that reported the command as failed, and its answer.
+    /// The broker that reported the command as failed, and the label of its answer. `None` if no
+    /// failure was reported.
     failed: Option<(BrokerId, &'static str)>,
 }
 
-/// A command that a broker is about to get.
+/// A command whose answer will be checked against the log: its ticket, and the bundle or namespace
+/// that it changes.
 #[derive(Debug)]
 pub(in crate::sim) struct TrackedCommand {
     ticket: Ticket,
@@ -51,7 +56,8 @@ enum CommandTarget {
 }
 
 impl TrackedCommand {
-    /// The command in an input; `None` if it does not map to a single entry.
+    /// Extracts the command from a protocol event. Returns `None` if the event is not a command
+    /// that maps to a single log entry.
     pub(in crate::sim) fn from_event(input: &Event, table: &Table) -> Option<Self> {
         let Event::Ask {
             ticket, request, ..
@@ -69,7 +75,8 @@ impl TrackedCommand {
             }
         };
         let target = match request {
-            // Only a free bundle needs an entry of the command. Others are followed to their owner.
+            // An assignment writes an entry only for a free bundle. Otherwise it waits for the
+            // owner.
             Request::Bundle {
                 bundle,
                 action: Action::Assign { .. },
@@ -141,7 +148,8 @@ impl Outcomes {
         self.tickets.insert(id, written);
     }
 
-    /// Checks an entry of the history against the answer to its command.
+    /// Records whether a log entry was accepted, and fails if it was accepted after its command had
+    /// been reported as failed.
     pub(in crate::sim) fn check_entry(
         &mut self,
         entry: &Entry,
@@ -177,12 +185,14 @@ impl Outcomes {
         }
     }
 
-    /// The bundle that a command without an answer assigns or transfers.
+    /// Returns the bundle that the unanswered command `ticket` assigns or transfers, or `None` if
+    /// no such command is tracked.
     pub(in crate::sim) fn moved_by(&self, ticket: Ticket) -> Option<&BundleId> {
         self.tickets.get(self.entries.get(&ticket)?)?.moves.as_ref()
     }
 
-    /// Checks the answer to a command.
+    /// Checks a command's answer against the log: success needs an accepted entry that does the
+    /// command's work, and after a conflict or refusal its entry must not be accepted.
     pub(in crate::sim) fn on_answer(
         &mut self,
         broker: &BrokerId,

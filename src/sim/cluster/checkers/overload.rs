@@ -1,4 +1,5 @@
-//! An overload leaves no bundle free that a client has asked for.
+//! Checks that a free bundle that a client has asked for is eventually assigned, even if the
+//! request failed because the broker was not ready or its outcome was unknown, as under overload.
 
 use super::Violation;
 use crate::ids::{BundleId, Position};
@@ -7,7 +8,8 @@ use crate::sim::cluster::broker::node_id::NodeId;
 use crate::state::Record;
 use std::collections::BTreeMap;
 
-/// The free bundles that clients want served, each with its version.
+/// Tracks requests for free bundles, to check that a broker retries the assignment after answering
+/// `Unknown` or `NotReady`.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Overload {
     asked: BTreeMap<Ticket, (BundleId, Position)>,
@@ -17,7 +19,8 @@ pub(in crate::sim) struct Overload {
 }
 
 impl Overload {
-    /// A process that has read the log gets a request.
+    /// Records a request if it is a lookup or placement that should give a free bundle an owner.
+    /// The process must already have caught up with the log.
     pub(in crate::sim) fn on_request(
         &mut self,
         ticket: Ticket,
@@ -50,7 +53,9 @@ impl Overload {
         }
     }
 
-    /// Checks a quiescent process that may get any bundle itself.
+    /// Checks that no bundle is still free and unchanged after this process answered a request for
+    /// it with `Unknown` or `NotReady`. Skips a process that has constraints or may not receive
+    /// bundles.
     pub(in crate::sim) fn check_quiescent(
         &self,
         node: NodeId,

@@ -77,7 +77,9 @@ impl Checkers {
         }
     }
 
-    /// Returns how many bundles wait for an owner although a healthy broker could serve them.
+    /// Checks that no wanted bundle has been unserved for too long, ignoring time before
+    /// `stable_since`. Returns how many are still unserved although a healthy broker could serve
+    /// them.
     pub(in crate::sim) fn check_availability(
         &mut self,
         world: &World,
@@ -101,7 +103,9 @@ impl Checkers {
             })
     }
 
-    /// Fails with the first thing that has not settled yet.
+    /// Checks that the cluster is quiescent: no bundle is in flight or has a dead owner, no drain,
+    /// deletion or request is pending, there is a leader, and each broker's table and hooks agree
+    /// with the log. Returns the first violation.
     pub(in crate::sim) fn check_quiescent(&self, world: &World) -> Result<(), Violation> {
         let table = world.table();
         for (bundle, row) in table.rows() {
@@ -178,22 +182,23 @@ impl Checkers {
         Ok(())
     }
 
-    /// Records a fault that delays recovery until this time.
+    /// Records a fault that lasts until `until`, from when the time limits on recovery count again.
     pub(in crate::sim) fn disturb(&mut self, until: Tick) {
         self.orphans.disturb(until);
     }
 
-    /// Whether there was no fault and no change of members since then.
+    /// Returns whether there has been no fault or membership change at or after `moment`.
     pub(in crate::sim) fn is_stable_since(&self, moment: Tick) -> bool {
         self.orphans.is_stable_since(moment)
     }
 
-    /// Restarts the availability bound of the liveness phase.
+    /// Records an action of the operator. This restarts the time within which bundles must be
+    /// served while a chaos run's faults are permanent.
     pub(in crate::sim) fn on_operator_action(&mut self, now: Tick) {
         self.availability.disturb(now);
     }
 
-    /// When a process last started or ended, or the operator acted.
+    /// Returns when a process last started, began to close or ended, or the operator last acted.
     pub(in crate::sim) fn undisturbed_since(&self) -> Tick {
         self.availability.disturbed()
     }

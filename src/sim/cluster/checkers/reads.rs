@@ -1,4 +1,4 @@
-//! Reads of the registers are linearizable.
+//! Checks that clients' reads and writes of the simulated application's registers are linearizable.
 //!
 //! Each write has a value of its own, so a read identifies the write that it saw. Two times matter
 //! for each value: the earliest end and the latest start of the requests that wrote or read it.
@@ -13,34 +13,37 @@ use std::collections::BTreeMap;
 /// How many values of a key are kept before the replaced ones are pruned.
 const VALUES_MAX: usize = 64;
 
-/// What clients know of all keys.
+/// The linearizability checker, which tracks the reads and writes that clients have observed for
+/// each key.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Reads {
     registers: BTreeMap<(Namespace, u32), Register>,
     clock: u64,
-    /// How many reads were checked.
+    /// The number of client reads that were checked for linearizability.
     pub(in crate::sim) checked: u64,
 }
 
-/// What clients know of one key.
+/// The values of one key that clients have written or read, and its reads in progress.
 #[derive(Debug, Default)]
 struct Register {
     values: BTreeMap<u64, Zone>,
-    /// The reads that have not ended, with the moment when they began.
+    /// The logical start time of each read in progress, by request number.
     open: BTreeMap<u64, u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Zone {
-    /// The earliest end of a request that wrote or read the value, if one has ended.
+    /// The earliest logical time at which a request that wrote or read the value ended; `None` if
+    /// none has ended.
     first_end: Option<u64>,
-    /// The latest start of a request that wrote or read it.
+    /// The latest logical time at which a request that wrote or read the value began.
     last_start: u64,
 }
 
 impl Zone {
-    /// Whether both values need the same moment. A value that only needs some moment of its zone
-    /// can come before or after another such value.
+    /// Returns whether the key would have had to hold the values of both zones at once, which
+    /// violates linearizability. Two values that each need only one instant within their zones
+    /// never conflict, because either can come first.
     fn conflicts_with(self, other: Self) -> bool {
         let (Some(first_end), Some(other_first_end)) = (self.first_end, other.first_end) else {
             return false;
@@ -49,8 +52,8 @@ impl Zone {
         throughout && first_end < other.last_start && other_first_end < self.last_start
     }
 
-    /// Whether `newer` had certainly replaced the value before `tick`. A read that begins then
-    /// must not see the old value.
+    /// Returns whether the value of `newer` had certainly replaced this zone's value before the
+    /// logical time `tick`. A read that begins then must not see the old value.
     fn is_replaced_before(self, newer: Self, tick: u64) -> bool {
         match (self.first_end, newer.first_end) {
             (Some(first_end), Some(end)) => {
@@ -67,7 +70,7 @@ impl Reads {
         self.clock
     }
 
-    /// A client begins to write the value `number`.
+    /// Records that a client begins to write the value `number` to a key.
     pub(in crate::sim) fn begin_write(&mut self, namespace: &Namespace, key: u32, number: u64) {
         let last_start = self.tick();
         let zone = Zone {
@@ -77,7 +80,7 @@ impl Reads {
         self.register(namespace, key).values.insert(number, zone);
     }
 
-    /// A client begins the read `number`.
+    /// Records that a client begins to read a key. `number` identifies the request.
     pub(in crate::sim) fn begin_read(&mut self, namespace: &Namespace, key: u32, number: u64) {
         let last_start = self.tick();
         self.register(namespace, key)
@@ -85,12 +88,13 @@ impl Reads {
             .insert(number, last_start);
     }
 
-    /// A read ends without a value.
+    /// Forgets the read with the request number `number`, which has ended without a value.
     pub(in crate::sim) fn abandon_read(&mut self, namespace: &Namespace, key: u32, number: u64) {
         self.register(namespace, key).open.remove(&number);
     }
 
-    /// A client learns that its write was refused: it never happens.
+    /// Records that the write of the value `number` was refused. Fails if a client has already read
+    /// that value.
     pub(in crate::sim) fn refused(
         &mut self,
         namespace: &Namespace,
@@ -111,7 +115,8 @@ impl Reads {
         }
     }
 
-    /// A client learns that its write is done.
+    /// Records that the write of the value `number` was acknowledged, and checks that the key's
+    /// history is still linearizable.
     pub(in crate::sim) fn written(
         &mut self,
         namespace: &Namespace,
@@ -121,7 +126,8 @@ impl Reads {
         self.observe_value(namespace, key, number, 0)
     }
 
-    /// A client gets the result of the read `number`.
+    /// Records that the read with the request number `number` returned `value`, and checks that the
+    /// key's history is still linearizable.
     pub(in crate::sim) fn read(
         &mut self,
         namespace: &Namespace,
@@ -136,7 +142,8 @@ impl Reads {
         self.observe_value(namespace, key, value, last_start)
     }
 
-    /// Records that a request observed the value. It began at `last_start` and ends now.
+    /// Records the end of a request that wrote or read `value` and began at the logical time
+    /// `last_start`. Fails if the key's history is no longer linearizable.
     fn observe_value(
         &mut self,
         namespace: &Namespace,
@@ -183,7 +190,8 @@ impl Reads {
 }
 
 impl Register {
-    /// Drops the values that no request may see any more. A later read of one fails in any case.
+    /// Drops the values that no read may return any more, if there are more than [`VALUES_MAX`]. A
+    /// later read of a dropped value is still a violation, because the value is then unknown.
     fn prune(&mut self, now: u64) {
         if self.values.len() <= VALUES_MAX {
             return;
@@ -208,7 +216,7 @@ mod tests {
         Namespace::new("t/n").unwrap()
     }
 
-    /// Writes done one after the other.
+    /// Returns a checker that has seen sequential, acknowledged writes of `values`.
     fn written(values: impl IntoIterator<Item = u64>) -> Reads {
         let mut reads = Reads::default();
         for value in values {

@@ -1,5 +1,5 @@
-//! One lost session causes one registration. A second one would end the session that the first has
-//! begun, and so stop the broker's bundles again.
+//! Checks that a process has at most one registration in flight. A second registration would end
+//! the session that the first has begun, and so stop the broker's bundles again.
 
 use super::Violation;
 use crate::ids::BrokerId;

@@ -1,5 +1,5 @@
-//! No broker floods the registry: requests come at intervals, and once more when a member joins or
-//! leaves.
+//! Checks that no broker floods the registry. A broker may make its periodic requests, and a few
+//! more for each membership change.
 
 use super::Violation;
 use crate::clock::Tick;
@@ -12,15 +12,17 @@ use std::time::Duration;
 /// lists members three times each, registers ten times while it has no session, and leaves.
 const OWN_MAX: u64 = 40;
 
-/// How many more it may make for each member that joins, leaves or is elected.
+/// The additional registry requests that a process may make for each member that joins, leaves or
+/// is elected.
 const PER_MEMBER_MAX: u64 = 4;
 
-/// The requests of the current time window.
+/// Counts each process's registry requests in the current time window, to check their rate.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct RegistryRate {
     began: Tick,
     members: u64,
-    /// How many commands have named a broker that is not a member. Each may cause a member list.
+    /// How many commands in this window have named a broker that is not a member. Each allows one
+    /// more request for the member list.
     unknown_brokers: u64,
     requests: BTreeMap<NodeId, u64>,
 }
@@ -30,7 +32,7 @@ impl RegistryRate {
         *self.requests.entry(node).or_default() += 1;
     }
 
-    /// A member joined, left or was elected.
+    /// Records that a member joined, left or was elected, which raises the limit on requests.
     pub(in crate::sim) fn on_member_change(&mut self) {
         self.members += 1;
     }
@@ -39,8 +41,9 @@ impl RegistryRate {
         self.unknown_brokers += 1;
     }
 
-    /// Checks the window if it has ended, and begins a new one. Late membership changes may cause
-    /// requests in the next window, so half of the changes carry over.
+    /// Checks, once `window` has elapsed, that no process has exceeded its limit of registry
+    /// requests, and begins a new window. Late membership changes may cause requests in the next
+    /// window, so half of the changes carry over.
     pub(in crate::sim) fn check<'a>(
         &mut self,
         now: Tick,

@@ -1,6 +1,6 @@
-//! Failing hooks cause a bounded amount of work. Without commands and other faults, a bundle gets a
-//! burst of attempts, and then one in ten retry intervals: six a minute by default. Lookups add
-//! none. An attempt is one failed hook and a few changes in the log.
+//! Checks that brokers back off when hooks fail. Without commands and other faults, a bundle may
+//! get a burst of attempts, and then one per ten retry intervals: six a minute by default. Lookups
+//! do not raise this limit. An attempt is one failed hook and a few changes in the log.
 
 use super::Violation;
 use crate::clock::Tick;
@@ -8,33 +8,36 @@ use crate::ids::BundleId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The attempts of a burst, in addition to two for each broker.
+/// The number of attempts to open a bundle that are allowed in a burst, in addition to two for each
+/// broker.
 const BURST: u32 = 10;
 
-/// The retry intervals between two attempts in the long run.
+/// The minimum average time between attempts to open a bundle after the initial burst, as a number
+/// of retry intervals.
 const INTERVALS: u32 = 10;
 
-/// The changes of an attempt, in addition to one for each broker that may lose a race for it.
+/// The number of changes in the log that one attempt to open a bundle may cause, in addition to one
+/// for each broker that may lose a race for it.
 const CHANGES: u32 = 4;
 
-/// What is counted.
+/// A kind of retry work whose rate is limited for each bundle: failed hooks, or changes in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::sim) enum Work {
     FailedHook,
     Change,
 }
 
-/// What the limits depend on.
+/// The time and the cluster state from which the limit on retries is computed.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) struct Conditions {
     pub(in crate::sim) now: Tick,
-    /// The last fault or change of members, which may restart a backoff.
+    /// The time of the last fault or membership change, which may restart a backoff.
     pub(in crate::sim) stable_since: Tick,
     pub(in crate::sim) brokers: u32,
     pub(in crate::sim) retry_interval: Duration,
 }
 
-/// A leaky bucket for each bundle and kind of work.
+/// Checks the rate of retries, with a leaky bucket for each bundle and kind of [`Work`].
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Retries(BTreeMap<(BundleId, Work), Bucket>);
 
@@ -46,7 +49,7 @@ struct Bucket {
 }
 
 impl Retries {
-    /// A command asks for work on a bundle.
+    /// Resets the retry counts of a bundle, because a command has asked for new work on it.
     pub(in crate::sim) fn reset(&mut self, bundle: &BundleId) {
         for work in [Work::FailedHook, Work::Change] {
             self.0.remove(&(bundle.clone(), work));
@@ -89,7 +92,8 @@ impl Retries {
 mod tests {
     use super::*;
 
-    /// Whether work at these seconds is within the limit, with three brokers and default times.
+    /// Returns whether `work` at the given times, in seconds, stays within the retry limit, with
+    /// three brokers and a retry interval of one second.
     fn allows(work: Work, seconds: impl IntoIterator<Item = u64>) -> bool {
         let bundle = "t/n/0x00000000_0xffffffff".parse().unwrap();
         let mut retries = Retries::default();

@@ -1,11 +1,13 @@
-//! The routing table, which requests read without a lock, agrees with the table after each step.
+//! Checks that a broker's routing table, which requests read without a lock, agrees with its
+//! ownership table after each protocol step.
 
 use crate::clock::Tick;
 use crate::ids::BundleId;
 use crate::protocol::{Answer, Server};
 use crate::sim::cluster::broker::node::Node;
 
-/// Checks the first and the last key of these bundles, or of all.
+/// Asserts that a process routes the first and the last key of each bundle to the broker that
+/// serves it according to the protocol. Checks the bundles in `only`, or all if that is `None`.
 pub(in crate::sim) fn check_routes(node: &Node, now: Tick, only: Option<&[BundleId]>) {
     if node.closed.is_some() {
         return;

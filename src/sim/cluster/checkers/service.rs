@@ -12,13 +12,15 @@ use crate::sim::cluster::world::World;
 use crate::state::{OFFERS_SINCE, Phase, Record, View};
 use std::time::Duration;
 
-/// The longest backoff, in retry intervals.
+/// The longest backoff that the availability check allows between attempts to open a bundle, as a
+/// number of retry intervals.
 const BACKOFF_INTERVALS: u32 = 20;
 
 /// How long a worker restarts a failing task before it gives up, in retry intervals.
 const TASK_RESTART_INTERVALS: u32 = 16;
 
-/// A read-only view of the processes and their faults.
+/// A read-only view of the processes and their faults, which determines whether a bundle could be
+/// served, and how soon.
 pub(in crate::sim) struct Service<'a> {
     world: &'a World,
     faults: &'a ActiveFaults,
@@ -29,7 +31,8 @@ impl<'a> Service<'a> {
         Self { world, faults }
     }
 
-    /// The process that serves a bundle now. A partition counts only while its task runs.
+    /// Returns the process in `running` that currently serves `bundle`, if any. A job's partition
+    /// counts as served only while its task runs.
     pub(in crate::sim) fn server_of<'n>(
         &self,
         running: &[&'n Node],
@@ -42,12 +45,14 @@ impl<'a> Service<'a> {
         running.iter().copied().find(serves)
     }
 
-    /// Whether the bundle has a healthy broker, and all brokers know that it may have the bundle.
+    /// Returns whether a healthy process in `running` could serve `bundle`, and is allowed to by
+    /// the constraints of every process in `running`.
     pub(in crate::sim) fn can_be_served(&self, running: &[&Node], bundle: &BundleId) -> bool {
         self.can_be_served_by(running, bundle, |_| true)
     }
 
-    /// As [`Self::can_be_served`], by one of the processes that `is_eligible` selects.
+    /// Returns whether a healthy process in `running` that satisfies `is_eligible` could serve
+    /// `bundle`, and is allowed to by the constraints of every process in `running`.
     pub(super) fn can_be_served_by(
         &self,
         running: &[&Node],
@@ -73,7 +78,8 @@ impl<'a> Service<'a> {
             })
     }
 
-    /// Whether a process would acquire a bundle. One that is draining counts, as the last resort.
+    /// Returns whether no fault or shutdown keeps a process from acquiring `bundle`. A draining
+    /// process counts as healthy if it would serve as the last resort.
     pub(in crate::sim) fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
         let mut faults = self
             .faults
@@ -89,8 +95,9 @@ impl<'a> Service<'a> {
             && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
     }
 
-    /// Whether a process is a drained legacy broker, which promises to take no bundle. The log
-    /// decides, so that a broker that wrongly believes it is drained is still caught.
+    /// Returns whether a process is drained and has the legacy behaviour of never taking a bundle
+    /// in that state. The drain is read from the log, so that a broker that wrongly believes it is
+    /// drained is still caught.
     fn stays_empty(&self, node: &Node) -> bool {
         let mut sessions = self.world.members().sessions().iter();
         !self.world.upgrade.behavior().serves_as_last_resort
@@ -107,7 +114,8 @@ impl<'a> Service<'a> {
             && !(node.is_old_version && self.world.rules_are_raised())
     }
 
-    /// Whether protocol version 1, which cannot cancel a split, pins a bundle to a broken broker.
+    /// Returns whether `bundle` is stuck in a split on an unhealthy broker, because protocol
+    /// version 1 cannot cancel a split.
     fn is_pinned_by_split(&self, bundle: &BundleId) -> bool {
         let record = self.world.table().get(bundle).map(|row| &row.record);
         let Some(Record::Splitting {
@@ -122,10 +130,12 @@ impl<'a> Service<'a> {
             && self.world.running(&source.broker).is_some_and(is_broken)
     }
 
-    /// How long a bundle may be unserved: the time of a failover, and a visit to each broker with a
-    /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`. A broker
-    /// without log or registry costs another failover, because it may also be the leader. Each
-    /// failover may restart the backoff of a bundle whose `acquire` has crashed brokers.
+    /// Returns how long `bundle` may stay unserved under the current faults.
+    ///
+    /// The limit allows one failover, one attempt on each faulty broker, and one on a healthy
+    /// broker. An attempt consists of a backoff, a `release` and an `acquire`. Each broker that
+    /// cannot reach the log or the registry adds a failover, because it may also be the leader.
+    /// Each failover may restart the backoff of a bundle whose `acquire` has crashed brokers.
     pub(in crate::sim) fn availability_bound(
         &self,
         running: &[&Node],
@@ -180,8 +190,8 @@ impl<'a> Service<'a> {
     }
 }
 
-/// Whether a broker may certainly have a namespace's bundles, at least as a secondary. `false`
-/// under constraints that this check does not model.
+/// Returns whether `constraints` certainly allow `broker` to own bundles of `namespace`, at least
+/// as a secondary. Returns `false` under constraints that this check does not model.
 fn allows(constraints: &Constraints, broker: &BrokerId, namespace: &Namespace) -> bool {
     let is_modelled = constraints.drained.is_empty()
         && constraints.anti_affinity.is_empty()
@@ -194,7 +204,7 @@ fn allows(constraints: &Constraints, broker: &BrokerId, namespace: &Namespace) -
                 list.primary.contains(broker)
                     || list.secondary.contains(broker) && list.primaries_min > 0
             }
-            // An entry may name a host.
+            // An entry of an allow list may be a host name without a port.
             None => !primaries.any(|entry| broker.as_str().starts_with(entry.as_str())),
         }
 }

@@ -25,15 +25,17 @@ use crate::table::{Applied, Feed, FeedItem};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The checkers of a run. They only read the [`World`], so a check cannot disturb what it
+/// All invariant checkers of a run. They only read the [`World`], so a check cannot disturb what it
 /// observes.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Checkers {
-    /// Fed directly by the clients.
+    /// The linearizability checker, to which simulated clients report their reads and writes
+    /// directly.
     pub(in crate::sim) reads: Reads,
-    /// Fed directly by the counters.
+    /// The checker for lost or repeated increments, which the simulated counters update directly.
     pub(in crate::sim) increments: Increments,
-    /// Fed directly by the counters.
+    /// The checker for forbidden or unreported losses of cached writes, which the simulated
+    /// counters update directly.
     pub(in crate::sim) losses: Losses,
     pub(super) answers: Answers,
     pub(super) outcomes: Outcomes,
@@ -48,24 +50,24 @@ pub(in crate::sim) struct Checkers {
     pub(super) overload: Overload,
     /// Until when guarantees that depend on clocks are not checked, because a clock has jumped.
     pub(super) clocks_unreliable_until: Tick,
-    /// The first invariant that did not hold.
+    /// The first violation of an invariant, or `None` while all invariants hold.
     pub(super) violation: Option<Violation>,
 }
 
 impl Checkers {
-    /// Keeps the first violation.
+    /// Stores the violation in `result`, if there is one and no earlier violation is stored.
     pub(in crate::sim) fn record_violation(&mut self, result: Result<(), Violation>) {
         if let Err(violation) = result {
             self.violation.get_or_insert(violation);
         }
     }
 
-    /// The first invariant that did not hold.
+    /// Returns the first violation of an invariant, or `None` while all invariants hold.
     pub(in crate::sim) fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// A process has started or ended, so the bounds on recovery count from now.
+    /// Records that a process has started or ended, which restarts the time limits on recovery.
     pub(in crate::sim) fn on_process_change(&mut self, world: &World) {
         self.orphans.disturb(world.now());
         self.availability.disturb(world.now());
@@ -76,12 +78,14 @@ impl Checkers {
         world.now() < self.clocks_unreliable_until
     }
 
-    /// Whether two processes may serve a key, so that only fencing protects its data.
+    /// Returns whether two processes may legitimately serve the same key, after a clock jump or
+    /// with `serve_in_doubt`. Only fencing protects the data then.
     pub(in crate::sim) fn may_have_two_owners(&self, world: &World) -> bool {
         self.clocks_are_unreliable(world) || !world.config.serve_in_doubt.is_zero()
     }
 
-    /// A process has ended. Returns its unanswered requests.
+    /// Forgets the hooks and bundles of a process that has exited, and returns its unanswered
+    /// requests.
     pub(in crate::sim) fn on_exit(&mut self, id: NodeId) -> Vec<Ticket> {
         self.hooks.on_exit(id);
         self.handovers.on_exit(id);
@@ -91,7 +95,7 @@ impl Checkers {
     pub(in crate::sim) fn on_resume(&mut self, world: &World, id: NodeId) {
         self.orphans.disturb(world.now());
         self.answers.on_resume(id, world.now());
-        // A client may ask it before it has learned anything new.
+        // A client may reach the resumed process before it has learned anything new.
         let serves = world.node(id).serves.clone().into_iter().collect();
         self.check_owners(world, id, serves);
     }
@@ -112,7 +116,9 @@ impl Checkers {
         self.availability = Availability::default();
     }
 
-    /// Records what a request allows: work on its bundle, and perhaps that the bundle stays free.
+    /// Tells the checkers about a new request. A command resets its bundle's retry counts, an
+    /// unload allows the bundle to become free, and a lookup of a free bundle is tracked until it
+    /// is answered.
     pub(in crate::sim) fn on_request_submitted(
         &mut self,
         world: &World,
@@ -155,7 +161,9 @@ impl Checkers {
         self.retries.reset(&merge.neighbour);
     }
 
-    /// Records what a forced command allows.
+    /// Relaxes the checks of `bundle` for an operator's intervention: resets its retry counts, lets
+    /// hooks overlap after a forced transfer or unload, and lets the bundle stay free after a
+    /// forced unload.
     pub(in crate::sim) fn on_intervention(&mut self, bundle: &BundleId, how: &Intervention) {
         self.retries.reset(bundle);
         if matches!(how, Intervention::Transfer(_) | Intervention::Unload) {
@@ -223,7 +231,8 @@ impl Checkers {
         self.record_violation(result);
     }
 
-    /// A process is about to get an input. Returns the command in it, for [`Self::after_step`].
+    /// Shows the checkers an event before a process's protocol handles it. Returns the command in
+    /// the event, if it is one to track, for [`Self::after_step`].
     pub(in crate::sim) fn before_step(
         &mut self,
         world: &World,
@@ -281,7 +290,8 @@ impl Checkers {
         self.record_violation(result);
     }
 
-    /// A process has begun to serve these bundles.
+    /// Records that a process has begun to serve the bundles in `added`, and checks that no other
+    /// process serves their keys.
     pub(in crate::sim) fn on_serving(
         &mut self,
         world: &World,
@@ -315,7 +325,8 @@ impl Checkers {
         self.record_violation(result);
     }
 
-    /// Checks all bundles that all processes serve, as after a step.
+    /// Checks that no key is served by two running processes, unless that is currently
+    /// [allowed](Self::may_have_two_owners).
     pub(in crate::sim) fn check_all_owners(&mut self, world: &World) {
         for id in world.node_ids() {
             let serves = world.node(id).serves.clone().into_iter().collect();
@@ -323,7 +334,8 @@ impl Checkers {
         }
     }
 
-    /// Whether the end of a process's session would interrupt anything that the process knows of.
+    /// Returns whether a process has anything that the end of its session would interrupt: a held
+    /// or incoming bundle, a running hook, or an unanswered request.
     pub(in crate::sim) fn uses_session(&self, world: &World, id: NodeId) -> bool {
         let node = world.node(id);
         let mut incoming = node.protocol.table().destined_to(&node.broker);
@@ -333,7 +345,8 @@ impl Checkers {
             || self.answers.has_open(id)
     }
 
-    /// A process sends an entry to the log.
+    /// Inspects an entry that a process sends to the log, and records which bundles it may
+    /// legitimately leave free.
     ///
     /// Legacy brokers promise to free a bundle whose broker departs if no other can take it. That is
     /// judged now, because another broker may have joined by the time the entry is applied.
@@ -361,7 +374,7 @@ impl Checkers {
         }
     }
 
-    /// Processes an entry of the history.
+    /// Passes a new log entry to the checkers of command outcomes, availability and retry rates.
     pub(in crate::sim) fn on_entry_applied(
         &mut self,
         world: &World,
@@ -377,8 +390,8 @@ impl Checkers {
         }
     }
 
-    /// Counts a failed hook. A hook of a future child or merged bundle counts for the current
-    /// bundle.
+    /// Counts a failed hook against the retry limit. If `bundle` is the future result of a split or
+    /// merge, the failure counts for the bundle that currently holds its first key.
     fn count_failed_hook(&mut self, world: &World, bundle: &BundleId) {
         let present = world
             .table()
@@ -473,7 +486,8 @@ impl Checkers {
         }
     }
 
-    /// Whether the next holder of a bundle need not wait for this process.
+    /// Returns whether a process holds `bundle` but the next owner need not wait for its `release`,
+    /// because its session has ended, its hook has timed out, or the move was forced.
     pub(in crate::sim) fn is_dead_or_overdue(
         &self,
         world: &World,
@@ -487,8 +501,9 @@ impl Checkers {
         self.handovers.runs_hook(id, bundle)
     }
 
-    /// Checks that the horizon does not move back, that nothing above it is gone (I10), and that
-    /// the snapshot is the fold of the entries below it (I1).
+    /// Checks that the snapshot's horizon has not moved back, that no entry from the horizon on was
+    /// trimmed (I10), and that the snapshot equals the table built from the earlier entries (I1).
+    /// Does nothing while the disk has a fault.
     pub(in crate::sim) fn check_horizon(&mut self, world: &World) {
         if !world.disk_is_healthy() {
             return;

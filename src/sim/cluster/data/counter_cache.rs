@@ -5,8 +5,8 @@ use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Key;
 use std::collections::BTreeMap;
 
-/// The value of a counter, as the numbers of its increments, so that the checker can name a lost
-/// one.
+/// The value of a counter, represented as the IDs of its increments, so that the checker can name a
+/// lost one.
 pub(in crate::sim) type Count = Vec<u64>;
 
 /// The counters in the memory of one process.
@@ -26,15 +26,15 @@ pub(in crate::sim) struct Open {
 #[derive(Debug)]
 pub(in crate::sim) struct Counter {
     pub(in crate::sim) count: Count,
-    /// How many of the increments are stored.
+    /// How many of the counter's increments have been written to storage.
     pub(in crate::sim) stored: usize,
-    /// How many `release` writes: the count when it was called.
+    /// How many increments the counter had when `release` was called. The flush writes only those.
     pub(in crate::sim) flushing: usize,
     /// Whether a write-through is in flight. The counter accepts no other increment meanwhile.
     pub(in crate::sim) is_writing: bool,
 }
 
-/// A write-through in flight to storage.
+/// A write of a write-through counter's new value, on its way to storage.
 #[derive(Debug)]
 pub(in crate::sim) struct Put {
     pub(in crate::sim) node: NodeId,
@@ -57,13 +57,14 @@ impl Cache {
         self.unflushed(bundle).next().is_some()
     }
 
-    /// The keys of all open bundles.
+    /// Returns the keys of the cached counters of all acquired bundles.
     pub(in crate::sim) fn keys(&self) -> Vec<Key> {
         let keys = self.open.values().flat_map(|open| open.counters.keys());
         keys.cloned().collect()
     }
 
-    /// Drops what was prepared for a bundle. Returns whether it was prepared.
+    /// Drops the counters that `prepare` has loaded for `bundle`. Returns whether the bundle was
+    /// prepared.
     pub(in crate::sim) fn cancel(&mut self, bundle: &BundleId) -> bool {
         self.prepared.remove(bundle).is_some()
     }

@@ -25,14 +25,16 @@ use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::world::World;
 use std::collections::BTreeMap;
 
-/// The counters of all keys. Each process has its own [`Cache`] of them.
+/// The simulated application's durable counters, one for each key. Each process has its own
+/// [`Cache`] of them.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Counters {
     storage: CounterStorage,
 }
 
 impl Counters {
-    /// Whether a cache has increments of a bundle that storage will never accept.
+    /// Returns whether `cache` has unflushed increments of `bundle` that storage will reject,
+    /// because it has seen a higher fencing token.
     pub(in crate::sim) fn is_fenced_off(&self, cache: &Cache, bundle: &BundleId) -> bool {
         let Some(open) = cache.open.get(bundle) else {
             return false;
@@ -43,8 +45,8 @@ impl Counters {
         stored.any(|(highest, _)| *highest > open.fence)
     }
 
-    /// A write-through arrives at storage. Returns the input for its process if the fencing token
-    /// is rejected.
+    /// Handles the arrival of a write-through increment at storage, and acknowledges it if it is
+    /// stored. If storage rejects the fencing token, returns the event that tells the writer so.
     pub(in crate::sim) fn on_put(
         &mut self,
         world: &mut World,
@@ -77,7 +79,9 @@ impl Counters {
         })
     }
 
-    /// Does the first part of a hook's work. Returns false if storage rejects the fencing token.
+    /// Does a hook's initial work on the counters: `prepare` reads them, `acquire` fences and loads
+    /// them, and `release` notes what to flush. Returns `false` if storage rejects the fencing
+    /// token.
     pub(in crate::sim) fn begin_counter_work(
         &mut self,
         world: &mut World,
@@ -108,8 +112,9 @@ impl Counters {
         true
     }
 
-    /// Finishes a hook's work if it succeeds, and drops the cache entries that are no longer
-    /// needed.
+    /// Does a hook's final work on the counters. `is_done` says whether the hook succeeded. A
+    /// successful `release` flushes them. Any `release`, and a failed `prepare` or `acquire`, drops
+    /// them from the cache.
     pub(in crate::sim) fn end_counter_work(
         &mut self,
         world: &mut World,
@@ -232,7 +237,8 @@ impl CounterStorage {
         self.0.get(key).map_or(&[], |(_, count)| count)
     }
 
-    /// Raises the fencing token of all these keys, or of none if one has seen a higher token.
+    /// Raises the fencing token of all `keys` to `fence`. Returns `false` and changes nothing if
+    /// any of them has seen a higher token.
     fn fence(&mut self, keys: impl Iterator<Item = Key> + Clone, fence: Fence) -> bool {
         let mut known = keys.clone().filter_map(|key| self.0.get(&key));
         if known.any(|(highest, _)| *highest > fence) {
@@ -244,7 +250,8 @@ impl CounterStorage {
         true
     }
 
-    /// Overwrites a counter, unless it has seen a higher fencing token.
+    /// Overwrites a counter. Returns `false` and changes nothing if the key has seen a higher
+    /// fencing token.
     fn put(&mut self, key: &Key, fence: Fence, count: &[u64]) -> bool {
         let stored = self.0.entry(key.clone()).or_default();
         let is_accepted = fence >= stored.0;
@@ -298,7 +305,7 @@ fn allow_loss_if_dead_or_overdue(
     }
 }
 
-/// Allows the loss of the increments of a bundle that only this process has.
+/// Tells the checker that the increments of `bundle` that the process has not flushed may be lost.
 fn allow_unflushed_loss(world: &World, checkers: &mut Checkers, id: NodeId, bundle: &BundleId) {
     let open = world
         .nodes

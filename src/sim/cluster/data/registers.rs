@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 /// How many keys clients use, spread evenly over the key space.
 pub(in crate::sim) const KEY_COUNT: u32 = 16;
 
-/// One of the keys that clients use.
+/// Returns the client key with this index, modulo [`KEY_COUNT`].
 pub(in crate::sim) const fn key(index: u32) -> u32 {
     (index % KEY_COUNT) * (u32::MAX / KEY_COUNT)
 }
@@ -32,7 +32,8 @@ pub(in crate::sim) fn keys_of(bundle: &BundleId) -> impl Iterator<Item = Key> + 
     keys.map(|key| (bundle.namespace().clone(), key))
 }
 
-/// Whether the counter of a key is write-through. One in four is.
+/// Returns whether a key's counter is written to storage before an increment is acknowledged. That
+/// holds for every fourth client key.
 pub(in crate::sim) const fn is_write_through(key: u32) -> bool {
     key / (u32::MAX / KEY_COUNT) % 4 == 3
 }
@@ -43,7 +44,8 @@ struct Cell {
     stored: Stored,
 }
 
-/// The stored data.
+/// The simulated application's durable registers, each with a value and the highest fencing token
+/// that it has seen.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Registers {
     cells: BTreeMap<(Namespace, u32), Cell>,
@@ -52,7 +54,8 @@ pub(in crate::sim) struct Registers {
 }
 
 impl Registers {
-    /// Stores a write.
+    /// Handles the arrival of a client's write at storage: stores it unless its fencing token is
+    /// outdated, and schedules the response to the broker.
     pub(in crate::sim) fn store_write(
         &mut self,
         world: &mut World,
@@ -71,9 +74,8 @@ impl Registers {
         }
     }
 
-    /// Changes the memory of a process as a hook does. A new owner loads the stored data, which
-    /// fences off earlier owners. Returns whether the hook succeeds, which it does not for a former
-    /// owner.
+    /// Loads a bundle's registers into a process's memory for `acquire`, which fences off earlier
+    /// owners, or drops them for `release`. Returns `false` if storage rejects the fencing token.
     pub(in crate::sim) fn load_or_drop_registers(
         &mut self,
         world: &mut World,
@@ -129,7 +131,8 @@ impl Registers {
         Ok(Some(loaded))
     }
 
-    /// Writes a value, however late it arrives. Returns `None` if it is refused.
+    /// Writes a register, and returns its new value and version, or `None` if the write comes from
+    /// a former owner that is fenced off.
     fn write(
         &mut self,
         access: &Access,
@@ -148,8 +151,8 @@ impl Registers {
         Ok(Some(stored))
     }
 
-    /// The cell of a key, or `None` if the fence is lower than the highest. Only a former owner's
-    /// fence may be lower.
+    /// Raises a register's fencing token to that of `access`, and returns the register. Returns
+    /// `None` if it has seen a higher token, or a violation if that rejects the current owner.
     fn open(
         &mut self,
         access: &Access,
@@ -174,7 +177,8 @@ impl Registers {
     }
 }
 
-/// Serves a read or a write at a process.
+/// Handles a client's request at a process: answers a read from memory, or sends a write to
+/// storage. Refuses the request if the process does not serve the key.
 pub(in crate::sim) fn serve_register(
     world: &mut World,
     checkers: &mut Checkers,

@@ -13,10 +13,11 @@ use crate::sim::cluster::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The faults that outlast a process. Those of one process are in its [`Link`].
+/// The settings for random faults, and the active faults that survive a broker's restart. The
+/// faults of a single process are in its [`Link`].
 #[derive(Debug, Default)]
 pub(in crate::sim) struct ActiveFaults {
-    /// The faults to inject at random; `None` once injection has ended.
+    /// The faults to inject at random; `None` if none were configured, or injection has ended.
     random: Option<Faults>,
     counts: BTreeMap<FaultKind, u64>,
     hook_plans: BTreeMap<BrokerId, HookPlan>,
@@ -32,14 +33,15 @@ pub(super) struct DrawnFault {
     pub(super) duration: Duration,
 }
 
-/// What is wrong with a broker's load reports.
+/// A fault of one broker's load reports, and the time at which it ends.
 #[derive(Debug)]
 struct ReportFault {
     kind: FaultKind,
     until: Tick,
 }
 
-/// The permanent faults of brokers. They outlast processes. Hook faults are kept with the others.
+/// The permanent faults of brokers, which survive restarts. Permanent hook faults are in
+/// [`BrokenHooks`] instead.
 #[derive(Debug, Default)]
 struct PermanentFaults {
     /// The brokers that have no fault of their own. Empty until faults become permanent.
@@ -59,7 +61,9 @@ impl ActiveFaults {
         }
     }
 
-    /// Draws a fault, and schedules the next draw.
+    /// Draws a random fault for a running broker, and schedules the next draw. Returns `None` if
+    /// injection is off, there is no broker or kind to choose, or the fault needs a disk that the
+    /// cluster lacks.
     pub(super) fn draw_next(&mut self, world: &mut World) -> Option<DrawnFault> {
         let faults = self.random.as_ref()?;
         let interval = world.rng.between(faults.every);
@@ -83,7 +87,7 @@ impl ActiveFaults {
         &self.counts
     }
 
-    /// Injects no more random faults, and returns their kinds.
+    /// Stops injecting random faults, and returns the kinds that were enabled.
     pub(in crate::sim) fn stop_injecting(&mut self) -> Vec<FaultKind> {
         self.random
             .take()
@@ -108,7 +112,8 @@ impl ActiveFaults {
         self.hook_plans.values().any(|plan| plan.is_faulty())
     }
 
-    /// Whether a bundle may find no broker that can acquire it.
+    /// Returns whether hook faults or permanent faults are in effect, so that a bundle may find no
+    /// broker that can acquire it.
     pub(in crate::sim) fn may_prevent_service(&self) -> bool {
         !self.broken_hooks().is_empty() || !self.healthy_brokers().is_empty()
     }
@@ -144,7 +149,8 @@ impl ActiveFaults {
     }
 
     /// Makes the hook faults that `keep` selects permanent, and ends the others. Hooks stalled by
-    /// an ended fault continue, except `stuck_per_mille` of the async ones, which never do.
+    /// an ended fault continue, but a hanging or retrying async hook stays stuck with a probability
+    /// of `stuck_per_mille` in 1,000.
     pub(in crate::sim) fn make_hook_faults_permanent(
         &mut self,
         world: &mut World,
@@ -192,7 +198,7 @@ impl ActiveFaults {
             .insert(broker.clone(), ReportFault { kind, until });
     }
 
-    /// Begins the phase in which only the `healthy` brokers have no fault.
+    /// Records that faults are permanent from `now` on, and that the `healthy` brokers are spared.
     pub(in crate::sim) fn begin_permanent(&mut self, healthy: BTreeSet<BrokerId>, now: Tick) {
         self.permanent.healthy = healthy;
         self.permanent.since = now;
@@ -229,7 +235,8 @@ impl ActiveFaults {
         self.permanent.links.insert(broker, link);
     }
 
-    /// The connections of a broker's next process.
+    /// Returns the connection state with which a broker's next process starts: its permanent
+    /// faults, if it has any.
     pub(in crate::sim) fn permanent_link(&self, broker: &BrokerId) -> Link {
         self.permanent
             .links

@@ -5,7 +5,7 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::sim::cluster::hooks::running_hook::HookStall;
 
-/// The end of a permanent fault.
+/// A time that is never reached, used as the end time of a permanent fault.
 pub(in crate::sim) const NEVER: Tick = Tick::from_nanos(u64::MAX);
 
 /// The hook faults of a cluster.
@@ -14,7 +14,7 @@ pub(in crate::sim) struct BrokenHooks {
     faults: Vec<Injected>,
     /// When a fault last began or stopped having an effect.
     changed_at: Tick,
-    /// Until when storage is unreachable.
+    /// The time until which the application's storage is unreachable.
     pub(in crate::sim) storage_cut: Tick,
 }
 
@@ -25,7 +25,7 @@ struct Injected {
 }
 
 impl Injected {
-    /// When the last hook stalled by this fault continues.
+    /// Returns the latest time at which this fault can still stall a hook.
     fn effect_ends(&self) -> Tick {
         match self.fault.behavior {
             Behavior::Takes(time) => self.until.after(time),
@@ -68,7 +68,8 @@ impl BrokenHooks {
         self.faults.is_empty()
     }
 
-    /// The faults that may affect a broker's hooks for a bundle, or for any bundle.
+    /// Returns the faults that may affect a broker's hooks for `bundle`, or for any bundle if that
+    /// is `None`.
     pub(in crate::sim) fn affecting<'a>(
         &'a self,
         broker: &'a BrokerId,
@@ -78,7 +79,8 @@ impl BrokenHooks {
         faults.filter(move |fault| fault.affects(broker, bundle))
     }
 
-    /// The newest fault that applies to a hook that is called now.
+    /// Returns the effect of the newest fault that applies to a hook called at `now`, and when that
+    /// effect ends. Returns `None` if no fault applies.
     pub(in crate::sim) fn find(
         &self,
         now: Tick,

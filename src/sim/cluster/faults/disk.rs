@@ -22,14 +22,16 @@ use crate::storage::MemoryStorage;
 use crate::sync::Mutex;
 use std::sync::Arc;
 
-/// The log on the disk, opened by the current process.
+/// A handle to the file log on the simulated disk, which stays valid when a restart reopens the
+/// log.
 #[derive(Debug)]
 pub(in crate::sim) struct DiskLog {
-    /// Replaced when the next process opens the log. No other lock is taken while this one is held.
+    /// Guards the open log, which is replaced after a simulated restart. No other lock is taken
+    /// while this one is held.
     open: Mutex<FileLog>,
 }
 
-/// The disk with the log.
+/// A simulated disk that stores the log, and that can fill up, fail a sync or lose power.
 #[derive(Debug)]
 pub(in crate::sim) struct FaultyDisk {
     pub(in crate::sim) storage: MemoryStorage,
@@ -45,7 +47,8 @@ impl DiskLog {
         self.open.lock().clone()
     }
 
-    /// Writes on the calling thread: the log has no threads, so runs are reproducible.
+    /// Performs the log's queued writes on the calling thread, and returns `pending`. The log has
+    /// no threads of its own, so that runs are reproducible.
     fn drive_to_completion(log: &FileLog, pending: Pending<AppendResult>) -> Pending<AppendResult> {
         while log.drive() {}
         pending
@@ -99,7 +102,7 @@ impl MemberLog for DiskLog {
 }
 
 impl FaultyDisk {
-    /// An empty disk, and a new log on it.
+    /// Creates an empty disk, and opens a new log on it.
     pub(in crate::sim) fn new(id: LogId, clock: Arc<dyn Clock>) -> Result<Self, OpenError> {
         let storage = MemoryStorage::new();
         let log = Self::builder(&storage, id, &clock).open()?;
@@ -119,7 +122,7 @@ impl FaultyDisk {
         self.log.clone()
     }
 
-    /// The end of the log.
+    /// Returns the position after the last entry of the log.
     pub(in crate::sim) fn end(&self) -> Position {
         self.log.current().end()
     }
@@ -132,7 +135,7 @@ impl FaultyDisk {
             .without_threads()
     }
 
-    /// Opens the log as the next process.
+    /// Clears the disk's faults and reopens the log, as a restarted process would.
     pub(in crate::sim) fn open(&mut self) -> Result<(), OpenError> {
         self.storage.set_capacity(None);
         self.faulty_until = Tick::ZERO;

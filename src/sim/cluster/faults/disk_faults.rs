@@ -11,11 +11,13 @@ use crate::table::{Feed, FeedItem, Table};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The maximum number of disk operations before the power fails.
+/// The maximum number of disk operations between the injection of a power cut and the halt of the
+/// disk.
 const OPERATIONS_MAX: u64 = 12;
 
 impl Injector<'_> {
-    /// Stops the disk after a few operations, and the machine a little later.
+    /// Simulates a power cut: halts the disk after a few more operations, and fails the whole host
+    /// within one session TTL.
     pub(in crate::sim) fn cut_power(&mut self) {
         let operations = 1 + self.cluster.world.rng.below(OPERATIONS_MAX);
         if let Some(disk) = &mut self.cluster.world.disk {
@@ -66,8 +68,9 @@ impl Injector<'_> {
         })
     }
 
-    /// Ends the process or the machine with all brokers. The log is back at once; the brokers start
-    /// again one after the other.
+    /// Fails the host that runs the log and all brokers. Reopens the log at once, and restarts each
+    /// broker at a random time within one session TTL. Does nothing if the log is not on a
+    /// simulated disk.
     pub(in crate::sim) fn fail_host(&mut self, failure: HostFailure) {
         if self.cluster.world.disk.is_none() {
             return;
@@ -101,8 +104,8 @@ impl Injector<'_> {
         }
     }
 
-    /// Opens the log again. It must hold everything that was acknowledged, and nothing that was
-    /// never written.
+    /// Reopens the log after a host failure, with a new registry. Checks that the log has lost no
+    /// entry that was read before, and that replaying it gives the expected table.
     fn reopen_log(&mut self) -> Result<(), Violation> {
         let cluster = &mut *self.cluster;
         let Some(disk) = &mut cluster.world.disk else {
@@ -128,7 +131,8 @@ impl Injector<'_> {
     }
 }
 
-/// The table of a new reader, which begins with the first entry.
+/// Builds the table as a new reader would, from the log's snapshot, if one is needed, and its
+/// entries.
 fn replay_log(log: Arc<dyn MemberLog>) -> Result<Table, Violation> {
     let mut feed = Feed::new(log, Position::ZERO.next());
     let mut table = Table::default();

@@ -8,13 +8,13 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HookKind {
-    /// `prepare`.
+    /// The `prepare` hook, which warms a bundle up before the broker owns it.
     Prepare,
-    /// `acquire`, or `activate` of an async handler.
+    /// The `acquire` hook, which opens a bundle, or `activate` of an async handler.
     Acquire,
-    /// `split`.
+    /// The `split` hook, which runs when the owner divides a bundle.
     Split,
-    /// `release`.
+    /// The `release` hook, which closes a bundle.
     Release,
 }
 
@@ -35,8 +35,9 @@ pub(in crate::sim) enum Behavior {
 /// By default it affects all hooks of all brokers and bundles, until
 /// [`end_faults`](crate::sim::SimulatedCluster::end_faults).
 ///
-/// An embedder's handler is not called for a hook that fails, except for `release`. For a hook
-/// that hangs, retries or is slow it is called late, when the fault lets the hook continue.
+/// Your handler is not called for a hook that the fault makes fail, except for `release`. For a
+/// hook that hangs, retries or is slow, the handler is called late, when the fault lets the hook
+/// continue.
 ///
 /// # Examples
 ///
@@ -72,64 +73,67 @@ impl HookFault {
         }
     }
 
-    /// Hooks return an error before they have done anything.
+    /// Creates a fault that makes hooks return an error before they have done any work.
     pub const fn fails() -> Self {
         Self::new(Behavior::Fails)
     }
 
-    /// Hooks panic. Those of the simulated application have done a part of their work by then.
+    /// Creates a fault that makes hooks fail as if they had panicked. The hooks of the built-in
+    /// simulated application do part of their work first.
     pub const fn panics() -> Self {
         Self::new(Behavior::Panics)
     }
 
-    /// Hooks kill their process, as if it ran out of memory. A supervisor restarts the broker after
-    /// a quarter of a session's time to live.
+    /// Creates a fault that makes hooks kill their process, as if it ran out of memory. The broker
+    /// restarts after a quarter of the session TTL.
     pub const fn crashes() -> Self {
         Self::new(Behavior::Crashes)
     }
 
-    /// Hooks hang until the fault ends.
+    /// Creates a fault that makes hooks hang until the fault ends.
     pub const fn hangs() -> Self {
         Self::new(Behavior::Hangs)
     }
 
-    /// Hooks sleep and retry until the fault ends. They wake up regularly, without progress.
+    /// Creates a fault that makes hooks sleep and retry until the fault ends. They wake up
+    /// regularly, but report no progress.
     pub const fn retries() -> Self {
         Self::new(Behavior::Retries)
     }
 
-    /// Hooks take this much longer, and report [progress](crate::channel::Completion::progress).
+    /// Creates a fault that delays each hook by `time`, during which the hook reports
+    /// [progress](crate::channel::Completion::progress).
     pub const fn takes(time: Duration) -> Self {
         Self::new(Behavior::Takes(time))
     }
 
-    /// Limits the fault to one hook.
+    /// Limits the fault to one kind of hook.
     pub const fn in_hook(mut self, kind: HookKind) -> Self {
         self.kind = Some(kind);
         self
     }
 
-    /// Limits the fault to one broker. It survives restarts.
+    /// Limits the fault to one broker. The fault persists when that broker restarts.
     pub fn on_broker(mut self, broker: BrokerId) -> Self {
         self.broker = Some(broker);
         self
     }
 
-    /// Limits the fault to bundles that share a key with this one. It follows the keys through
+    /// Limits the fault to bundles that overlap `bundle`, so that it follows the keys through
     /// splits and merges.
     pub fn for_keys_of(mut self, bundle: BundleId) -> Self {
         self.keys = Some(bundle);
         self
     }
 
-    /// Makes the fault transient.
+    /// Makes the fault end when `time` has passed since its injection.
     pub const fn lasting(mut self, time: Duration) -> Self {
         self.duration = Some(time);
         self
     }
 
-    /// Returns whether the fault affects any hook of this broker for this bundle, or for any
-    /// bundle.
+    /// Returns whether the fault affects any hook of `broker` for `bundle`, or for any bundle if
+    /// that is `None`.
     pub(in crate::sim) fn affects(&self, broker: &BrokerId, bundle: Option<&BundleId>) -> bool {
         self.broker.as_ref().is_none_or(|only| only == broker)
             && self
@@ -139,7 +143,8 @@ impl HookFault {
                 .is_none_or(|(keys, bundle)| keys.overlaps(bundle))
     }
 
-    /// Returns whether the fault spares a broker, or at least some of its keys.
+    /// Returns whether the fault is not tied to `broker`: it is limited to another broker, or it
+    /// names no broker and is limited to some keys.
     pub(in crate::sim) fn spares(&self, broker: &BrokerId) -> bool {
         self.broker
             .as_ref()

@@ -110,8 +110,8 @@ impl<'a> Injector<'a> {
         }
     }
 
-    /// Cuts all brokers off from the engine. The `late` one reconnects one session TTL after the
-    /// others, so its session has expired by then.
+    /// Cuts all running brokers off from the log and the registry for `time`. The broker `late`
+    /// reconnects one session TTL after the others, so that its session can expire meanwhile.
     pub(in crate::sim) fn stop_engine(&mut self, time: Duration, late: &BrokerId) {
         let delay = self.cluster.world.config.session_ttl;
         for broker in Vec::from_iter(self.cluster.running_brokers().cloned()) {
@@ -131,7 +131,9 @@ impl<'a> Injector<'a> {
         }
     }
 
-    /// Draws which hooks, brokers and keys a fault affects, and whether it is permanent.
+    /// Injects `fault` with a random scope: one kind of hook or all, and `broker`, a random
+    /// bundle's keys or both. It lasts for `time` in three of four cases, and is otherwise
+    /// permanent.
     fn inject_hook_fault(&mut self, mut fault: HookFault, broker: &BrokerId, time: Duration) {
         let cluster = &mut *self.cluster;
         fault = match cluster.world.rng.below(8) {
@@ -155,7 +157,9 @@ impl<'a> Injector<'a> {
         cluster.break_hooks(fault);
     }
 
-    /// Two processes of one name end each other's sessions, until the older one is killed.
+    /// Pauses a broker for `time`, and starts a second process with its name. The older process is
+    /// killed up to three seconds after it resumes. Until then, the two can end each other's
+    /// sessions.
     fn draw_replacement(&mut self, broker: &BrokerId, time: Duration) {
         let cluster = &mut *self.cluster;
         if let Some(zombie) = cluster.world.running(broker) {
@@ -165,8 +169,8 @@ impl<'a> Injector<'a> {
         }
     }
 
-    /// Ends the leader's session and cuts it off from the registry. It reads the log late, and
-    /// keeps writing.
+    /// Ends the leader's session, and for `time` cuts it off from the registry and delays its reads
+    /// of the log. It keeps writing as the leader while another broker is elected.
     fn make_two_leaders(&mut self, time: Duration) {
         let cluster = &mut *self.cluster;
         let leader = cluster.members().leader_holder();
@@ -177,7 +181,8 @@ impl<'a> Injector<'a> {
         }
     }
 
-    /// Hooks of a process never end, until the process is killed and started again.
+    /// Makes the hooks of a broker's process hang, and schedules a kill and restart of the process
+    /// after the hook timeout plus `time`.
     fn hang_hooks_until_killed(&mut self, broker: &BrokerId, time: Duration) {
         let world = &mut self.cluster.world;
         if let Some(id) = world.running(broker) {
@@ -188,7 +193,8 @@ impl<'a> Injector<'a> {
         }
     }
 
-    /// Makes a broker's hooks fail, run slowly, or recover.
+    /// Gives a broker's hooks a random duration and failure rate, which may also be the normal
+    /// ones.
     fn draw_hooks(&mut self, broker: &BrokerId) {
         let cluster = &mut *self.cluster;
         let takes = match cluster.world.rng.below(8) {
@@ -213,7 +219,8 @@ impl<'a> Injector<'a> {
         cluster.set_hooks(broker, plan);
     }
 
-    /// Ends all faults but the [hook faults](Self::break_hooks).
+    /// Stops injecting faults, and ends those of processes, connections, disk space, load reports
+    /// and hook plans. Any [`HookFault`] stays in effect.
     pub(in crate::sim) fn end_cluster_faults(&mut self) {
         let cluster = &mut *self.cluster;
         cluster.faults.stop_injecting();

@@ -28,7 +28,7 @@
 use crate::sim::rng::{Rng, Span};
 use std::time::Duration;
 
-/// A kind of fault.
+/// A kind of fault that a simulated cluster can inject at random.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum FaultKind {
@@ -52,13 +52,14 @@ pub enum FaultKind {
     LogOutage,
     /// One broker cannot reach the registry, perhaps for longer than a session.
     CutRegistry,
-    /// A session ends early.
+    /// The registry ends a broker's session before its lease expires, without notifying the broker.
     EndedSession,
-    /// The leader's session ends. It notices late, while its appends still arrive.
+    /// The leader's session ends, but the leader notices late and keeps appending, so two brokers
+    /// may act as the leader.
     TwoLeaders,
-    /// A clock jumps forward by more than the allowed drift.
+    /// A broker's clock jumps forward by more than the allowed drift.
     ClockJump,
-    /// Hooks are slow and fail.
+    /// A broker's hooks get a random duration and failure rate, which may also be the normal ones.
     BadHooks,
     /// Hooks never end, until their process is killed.
     StuckHooks,
@@ -66,36 +67,45 @@ pub enum FaultKind {
     LateReports,
     /// A broker keeps reporting an old load as if it were current.
     StaleReports,
-    /// A broker's load is unknown.
+    /// A broker's load reports are lost, so the leader does not know its load.
     LostReports,
     /// A broker reports the bundles of others, and impossible loads.
     WrongReports,
-    /// The process that hosts the log and all brokers is killed. This fault and the next three need
-    /// a log [on a disk](crate::sim::Builder::on_disk).
+    /// The process that hosts the log and all brokers is killed. Requires a log [on a
+    /// disk](crate::sim::Builder::on_disk).
     KilledHost,
-    /// The power fails, and any part of what was not synced is lost.
+    /// The host of the log and all brokers loses power, and a random part of the unsynced data is
+    /// lost. Requires a log [on a disk](crate::sim::Builder::on_disk).
     PowerCut,
-    /// A sync of the log fails.
+    /// A sync of the log fails, and the process that hosts the log and all brokers restarts soon
+    /// afterwards. Requires a log [on a disk](crate::sim::Builder::on_disk).
     FailedSync,
-    /// The disk is full for a while.
+    /// The log's disk is full for a while. Requires a log [on a
+    /// disk](crate::sim::Builder::on_disk).
     FullDisk,
     /// The application's storage is [unreachable](crate::sim::SimulatedCluster::cut_storage).
     StorageOutage,
-    /// Some hooks [fail](crate::sim::HookFault::fails). This fault and the following ones affect a
-    /// broker, some keys or both, and one in four is permanent.
+    /// Hooks [fail](crate::sim::HookFault::fails) on one broker, for some keys, or for some keys on
+    /// one broker. One in four of these faults is permanent.
     FailingHooks,
-    /// Some hooks [panic](crate::sim::HookFault::panics).
+    /// Hooks [panic](crate::sim::HookFault::panics) on one broker, for some keys, or for some keys
+    /// on one broker. One in four of these faults is permanent.
     PanickingHooks,
-    /// Some hooks [hang](crate::sim::HookFault::hangs).
+    /// Hooks [hang](crate::sim::HookFault::hangs) on one broker, for some keys, or for some keys on
+    /// one broker. One in four of these faults is permanent.
     HangingHooks,
-    /// Some hooks [retry](crate::sim::HookFault::retries) without progress.
+    /// Hooks [retry](crate::sim::HookFault::retries) without progress on one broker, for some keys,
+    /// or for some keys on one broker. One in four of these faults is permanent.
     RetryingHooks,
-    /// Some hooks [take](crate::sim::HookFault::takes) up to four times their timeout.
+    /// Hooks are [delayed](crate::sim::HookFault::takes) by up to four times their timeout on one
+    /// broker, for some keys, or for some keys on one broker. One in four of these faults is
+    /// permanent.
     SlowHooks,
-    /// A broker's health check fails. This fault and the next occur only in
-    /// [chaos runs](crate::sim::Chaos), because other simulated brokers have no health check.
+    /// A broker's health check fails. This fault occurs only in [chaos runs](crate::sim::Chaos),
+    /// because other simulated brokers have no health check.
     FailingHealthCheck,
-    /// A broker's health check does not return.
+    /// A broker's health check does not return. This fault occurs only in [chaos
+    /// runs](crate::sim::Chaos), because other simulated brokers have no health check.
     HangingHealthCheck,
     /// No broker can reach the log or the registry, and one reconnects after the others.
     EngineOutage,
@@ -104,8 +114,9 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// The basic kinds. [`all`](Self::all) also has the faults of the application, the outage of
-    /// the whole engine, and the slow registry.
+    /// The basic kinds of fault, which despite the name are not all of them. [`all`](Self::all)
+    /// adds further faults of the application, the outage of the whole engine, and the slow
+    /// registry.
     pub const ALL: [Self; 23] = [
         Self::Crash,
         Self::Death,
@@ -205,16 +216,18 @@ impl FaultKind {
 /// The faults to inject at random.
 #[derive(Clone, Debug)]
 pub struct Faults {
-    /// The kinds to inject.
+    /// The kinds of fault from which each injected fault is chosen at random.
     pub kinds: Vec<FaultKind>,
     /// The interval between faults. Faults may overlap.
     pub every: Span,
-    /// How long a fault lasts.
+    /// The range from which a fault's duration is drawn. Some kinds last a multiple of that
+    /// duration, or ignore it.
     pub last: Span,
 }
 
 impl Default for Faults {
-    /// All kinds, one after 0.5 to 20 seconds, each for up to 30 seconds.
+    /// Enables all kinds of fault, with intervals of 0.5 to 20 seconds and durations of 0.1 to 30
+    /// seconds.
     fn default() -> Self {
         Self {
             kinds: FaultKind::all().collect(),
@@ -225,7 +238,7 @@ impl Default for Faults {
 }
 
 impl Faults {
-    /// Draws the next fault.
+    /// Draws the kind and the duration of a fault, or returns `None` if no kind is enabled.
     pub(in crate::sim) fn draw(&self, rng: &mut Rng) -> Option<(FaultKind, Duration)> {
         let kind = rng.pick(&self.kinds).copied()?;
         Some((kind, rng.between(self.last)))

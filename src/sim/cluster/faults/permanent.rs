@@ -9,8 +9,9 @@ use crate::sim::cluster::broker::network::Link;
 use std::collections::BTreeSet;
 
 impl Injector<'_> {
-    /// Ends the faults of the `healthy` brokers and of the log's disk, and makes all others
-    /// permanent. Each other broker also gets a new fault of one of the `kinds`.
+    /// Ends the faults of the `healthy` brokers and of the log's disk, and makes the connection and
+    /// hook faults of the other brokers permanent. Each of those also gets a random fault from
+    /// `kinds`, if that kind has a permanent form.
     pub(in crate::sim) fn make_faults_permanent(
         &mut self,
         healthy: BTreeSet<BrokerId>,
@@ -101,7 +102,7 @@ impl Injector<'_> {
         cluster.faults.keep_down(broker.clone());
     }
 
-    /// Kills a running broker permanently, unless it is the last one.
+    /// Kills a random running broker permanently, unless only one is running.
     pub(in crate::sim) fn take_down_random_broker(&mut self) {
         let running: Vec<BrokerId> = self.cluster.running_brokers().cloned().collect();
         let lost = self.cluster.world.rng.pick(&running).cloned();

@@ -1,8 +1,8 @@
 //! A store that loses the tail of its log, as in a failover to a lagging standby.
 //!
-//! It recovers as the engine on PostgreSQL does: all sessions end, nobody registers for a while,
-//! and a snapshot of what survived is published above all lost positions. The checkers remember the
-//! lost history, so its owners and fences still count.
+//! The store recovers as the PostgreSQL engine does: all sessions end, no broker can register for a
+//! while, and a snapshot of what survived is published above all lost positions. The checkers
+//! remember the lost history, so its owners and fences still count.
 
 use super::injection::Injector;
 use crate::ids::{BrokerId, Epoch, SessionToken};
@@ -16,15 +16,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// Loses everything since the table was `surviving`, and admits brokers again after `hold`.
+    /// Simulates a failover to a lagging standby, which loses the newest log entries. Ends all
+    /// sessions, advances time by `hold` with the registry unreachable, and then resets ownership
+    /// to the earlier table `surviving`.
     ///
     /// # Errors
     ///
-    /// The first invariant that does not hold.
+    /// [`Failure`] if the cluster has violated an invariant.
     ///
     /// # Panics
     ///
-    /// If the log does not take the snapshot, because its disk has a fault.
+    /// Panics if the snapshot of `surviving` cannot be published, for example because the log's
+    /// disk has a fault.
     #[doc(hidden)]
     pub fn lose_tail(&mut self, surviving: Table, hold: Duration) -> Result<(), Box<Failure>> {
         let first_lost = surviving.next();
@@ -67,8 +70,9 @@ impl Injector<'_> {
     }
 }
 
-/// The registry during the hold. It does not even tell brokers that their sessions are over, so
-/// they serve for as long as their leases allow.
+/// A registry that fails every call, used while the store recovers from losing its newest entries.
+/// Brokers do not learn from it that their sessions have ended, so they can serve until their
+/// leases expire. The field is the session TTL.
 #[derive(Debug)]
 struct Unreachable(Duration);
 

@@ -1,7 +1,8 @@
-//! The hooks and jobs of a process that a channel's builder has configured, and their runtime.
+//! Runs the async hooks and jobs of a simulated process that was configured with a channel's
+//! builder.
 //!
-//! The job code is the channel's. This file does for it what the channel's driver and an async
-//! runtime do.
+//! The jobs use the production code. This module stands in for the channel's driver and for an
+//! async runtime.
 
 use crate::channel::{Dispatch, HookTask, Host, Keeper, Ownerships};
 use crate::clock::{Clock, ManualClock, Tick};
@@ -18,19 +19,20 @@ thread_local! {
     static SPAWNED: RefCell<Vec<HookTask>> = const { RefCell::new(Vec::new()) };
 }
 
-/// The runtime of all simulated processes.
+/// Spawns a task on the simulated runtime. The task waits in a thread-local list until the current
+/// process adopts it.
 pub(in crate::sim) fn spawn(task: HookTask) {
     SPAWNED.with_borrow_mut(|spawned| spawned.push(task));
 }
 
-/// One process of the application.
+/// The hooks, jobs and async tasks of one simulated process.
 pub(in crate::sim) struct Application {
     pub(in crate::sim) hooks: Arc<Dispatch>,
     host: Arc<SimulatedHost>,
     keeper: Keeper,
     tasks: Vec<(HookTask, Arc<TaskWaker>)>,
     pub(in crate::sim) rejected_fences: Receiver<(BundleId, Fence)>,
-    /// The true time of its next run.
+    /// The simulation time at which the tasks are polled next, or `None` if no poll is scheduled.
     pub(in crate::sim) runs_at: Option<Tick>,
 }
 
@@ -95,7 +97,8 @@ impl Application {
         self.host.is_woken.swap(false, Ordering::Relaxed)
     }
 
-    /// Adopts the tasks that the application has just spawned.
+    /// Moves newly spawned tasks from the thread-local list into this process, and wakes them for
+    /// their first poll.
     pub(in crate::sim) fn adopt_spawned(&mut self) {
         for task in SPAWNED.take() {
             let host = Arc::clone(&self.host);
@@ -106,7 +109,8 @@ impl Application {
         }
     }
 
-    /// Notifies its tasks of the end of an ownership or of a split.
+    /// Notifies the application's tasks if `command` ends the ownership of a bundle, or starts or
+    /// cancels a split.
     pub(in crate::sim) fn observe(&self, command: &protocol::Command) {
         use protocol::Command::{CancelSplit, RunHook, StopServing};
         match command {
@@ -124,8 +128,8 @@ impl Application {
         }
     }
 
-    /// Starts and polls tasks. Returns the requests of its jobs, and the local time of its next
-    /// timer.
+    /// Starts the job tasks that are due, and polls all woken tasks. Returns the requests that the
+    /// jobs need submitted, and the process's local time at which to run again, if any.
     pub(in crate::sim) fn run(
         &mut self,
         protocol: &Protocol,

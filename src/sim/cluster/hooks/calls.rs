@@ -14,7 +14,7 @@ use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
 
 impl SimulatedCluster {
-    /// A process calls `acquire`, `split` or `release`.
+    /// Starts an `acquire`, `split` or `release` hook on a process, subject to any injected fault.
     pub(in crate::sim) fn run_hook(&mut self, id: NodeId, hook: HookId, what: &Hook) {
         self.checkers.on_hook_called(&self.world, id, what);
         let running = RunningHook::new(hook, what);
@@ -23,7 +23,8 @@ impl SimulatedCluster {
         self.call_unless_broken(id, hook);
     }
 
-    /// A process calls `prepare` or `cancel`.
+    /// Starts a `prepare` hook on a process, subject to any injected fault, or cancels a
+    /// preparation.
     pub(in crate::sim) fn run_preparation(&mut self, id: NodeId, preparation: Preparation) {
         self.checkers.on_preparation(&self.world, id, &preparation);
         match preparation.clone() {
@@ -42,7 +43,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Drops what was prepared, unless a fault prevented the call of `prepare`.
+    /// Drops what a process has prepared for `bundle`, and calls its handler's `cancel`, unless a
+    /// fault prevented the call of `prepare`.
     fn cancel_prepared(&mut self, id: NodeId, bundle: BundleId) {
         if let Some(opened) = &mut self.opened {
             opened.remove(&(id, bundle.clone()));
@@ -53,7 +55,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Does the work of a hook, in the simulated application and in the embedder's handler.
+    /// Does the work of a hook in the simulated application, and in the user-supplied handler if
+    /// there is one.
     fn call_hook(&mut self, id: NodeId, hook: HookId) {
         let Some(running) = self.world.node(id).hooks.get(&hook).cloned() else {
             return;
@@ -100,8 +103,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Queues a hook of the simulated application for a connection, if it has a pool. The error is
-    /// the time after which the pool refuses it.
+    /// Reserves a pooled connection for a hook, if the process uses a pool. If the wait would be
+    /// too long, the error is the time after which the hook fails.
     fn reserve_connection(
         &mut self,
         id: NodeId,
@@ -125,8 +128,9 @@ impl SimulatedCluster {
         Ok(())
     }
 
-    /// Whether a hook that ends now is a `release` whose flush storage rejects. Only pooled hooks
-    /// return that error: tests of earlier releases expect the others to succeed.
+    /// Returns whether `hook` is a `release` whose flush storage rejects for its fencing token.
+    /// Always returns `false` without a connection pool, because tests of earlier releases expect
+    /// such a `release` to succeed.
     pub(in crate::sim) fn is_flush_rejected(&self, id: NodeId, hook: HookId) -> bool {
         let node = self.world.node(id);
         let is_rejected = |running: &RunningHook| {
@@ -142,8 +146,8 @@ impl SimulatedCluster {
         self.end_hook(id, hook, Err(error.to_owned()));
     }
 
-    /// Drops the overdue hooks of a process and reports them as failed, if they are async. A
-    /// channel does the same.
+    /// Cancels the hooks of a process that have exceeded their timeout, and reports them as failed,
+    /// as a real broker does. Does nothing unless the hooks are async.
     pub(in crate::sim) fn drop_overdue_hooks(&mut self, id: NodeId) {
         if !self.world.node(id).is_async {
             return;
@@ -173,7 +177,9 @@ impl SimulatedCluster {
         }
     }
 
-    /// Skips the work of a hook. The embedder's handler is still called to drop what it holds.
+    /// Cleans up for a hook that fails without doing its work. The user's handler still gets a
+    /// `release`, or a `cancel` in place of a prepared `acquire`, so that it can drop what it
+    /// holds.
     fn skip_hook(&mut self, id: NodeId, hook: HookId) {
         let Some(running) = self.world.node(id).hooks.get(&hook).cloned() else {
             return;
@@ -195,7 +201,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Ends a hook, after the time that hooks of this broker take.
+    /// Schedules the delivery of a hook's result after the simulated duration of the hook. Does
+    /// nothing if the process's hooks are stuck.
     fn end_hook(&mut self, id: NodeId, hook: HookId, end: HookEnd) {
         if self.world.node(id).link.hooks_stuck {
             return;
@@ -219,8 +226,9 @@ impl SimulatedCluster {
         self.world.queue.schedule(time, Event::Deliver(id, done));
     }
 
-    /// A hook ends, and its protocol is about to learn of it. Returns the bundle whose service that
-    /// may change.
+    /// Updates the counters and the checkers at the end of a hook, before the protocol gets the
+    /// result. `is_done` says whether the hook succeeded. Returns the hook's bundle, or `None` if
+    /// the hook was no longer running.
     pub(in crate::sim) fn on_hook_done(
         &mut self,
         id: NodeId,
@@ -235,18 +243,19 @@ impl SimulatedCluster {
         Some(running.bundle)
     }
 
-    /// A hook reports progress.
+    /// Reports a hook's progress to the protocol and the checkers, which restarts its timeout.
     fn report_progress(&mut self, id: NodeId, hook: HookId) {
         self.checkers.renew_deadline(&self.world, id, hook);
         self.deliver(id, protocol::Event::HookProgress(hook));
     }
 
-    /// The task of a hook is woken, and has made no progress.
+    /// Tells the protocol that a hook's task was woken without reporting progress.
     fn wake_hook(&mut self, id: NodeId, hook: HookId) {
         self.deliver(id, protocol::Event::HookWoken(hook));
     }
 
-    /// Processes the heartbeats and results of embedders' hooks.
+    /// Processes the progress reports and results that users' handlers have sent since the last
+    /// call.
     pub(in crate::sim) fn process_hook_results(&mut self) {
         while let Some((id, hook)) = self.world.handlers.next_heartbeat() {
             self.report_progress(id, hook);
@@ -260,7 +269,9 @@ impl SimulatedCluster {
         }
     }
 
-    /// A paused process does not run. Its first step after the pause schedules it again.
+    /// Polls the async tasks of a process, and submits the requests of its jobs, if the poll
+    /// scheduled for `at` is still current. A paused process is skipped, and its first step after
+    /// the pause schedules a new poll.
     pub(in crate::sim) fn run_application(&mut self, id: NodeId, at: Tick) {
         let application = self.world.handlers.applications.get_mut(&id);
         let Some((application, node)) = application.zip(self.world.nodes.get(id.0)) else {
@@ -289,7 +300,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Runs a hook that a process has just called, unless a fault applies to it.
+    /// Runs a hook that a process has just called. If a fault applies, fails or stalls the hook, or
+    /// crashes the process, instead.
     fn call_unless_broken(&mut self, id: NodeId, hook: HookId) {
         let now = self.now();
         let node = self.world.node(id);
@@ -347,7 +359,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// A stalled hook continues, wakes up or reports progress.
+    /// Runs a stalled hook if its delay is over. Otherwise lets a retrying hook wake up or a slow
+    /// hook report progress, and schedules the next check.
     pub(in crate::sim) fn on_stalled_hook(&mut self, id: NodeId, hook: HookId) {
         let now = self.now();
         let node = self.world.node_mut(id);

@@ -1,4 +1,5 @@
-//! Hooks of embedders, and how simulated hooks behave.
+//! Calls the handlers that a test has supplied, and defines the duration and failure rate of
+//! simulated hooks.
 
 use super::application::Application;
 use crate::channel::{Completion, Dispatch, HookCall, HookReport, OwnershipHandler};
@@ -13,17 +14,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
-/// How a broker's hooks behave.
+/// The simulated duration and failure rate of a broker's hooks.
 #[derive(Clone, Copy, Debug)]
 pub struct HookPlan {
-    /// How long one takes.
+    /// The range from which the duration of each hook call is drawn.
     pub takes: Span,
-    /// The failure rate, per thousand calls.
+    /// How many of a thousand hook calls fail, on average. This has no effect on a broker with your
+    /// own handler.
     pub failing_per_mille: u64,
 }
 
 impl HookPlan {
-    /// Whether such hooks may delay a failover beyond its bound.
+    /// Returns whether hooks may fail or take more than a second, and so may delay a failover
+    /// beyond its time limit.
     pub(in crate::sim) fn is_faulty(&self) -> bool {
         self.failing_per_mille > 0 || self.takes.max > Duration::from_secs(1)
     }
@@ -35,23 +38,24 @@ pub(in crate::sim) type MakeHandler = Box<dyn FnMut() -> Arc<dyn OwnershipHandle
 /// Creates the hooks and the jobs of one process.
 pub(in crate::sim) type Configure = Box<dyn FnMut(&Config) -> Dispatch + Send>;
 
-/// A hook of a process.
+/// Identifies one hook call of one process.
 type Run = (NodeId, HookId);
 
 /// How a hook of a process ended.
 type Ended = (NodeId, HookId, HookEnd);
 
-/// The embedder's hooks of each running process, and the calls that have not completed.
+/// The user-supplied handler of each live process, and its hook calls that have not completed.
 pub(in crate::sim) struct Handlers {
     makers: BTreeMap<BrokerId, MakeHandler>,
     pub(in crate::sim) configurations: BTreeMap<BrokerId, Configure>,
     running: BTreeMap<NodeId, Arc<dyn OwnershipHandler>>,
     pub(in crate::sim) applications: BTreeMap<NodeId, Application>,
-    /// The future of an async hook is dropped when its entry is removed.
+    /// The hook calls that have not completed. Removing an entry cancels the future of an async
+    /// hook.
     open: BTreeMap<Run, Completer<()>>,
     sender: Sender<Ended>,
     results: Receiver<Ended>,
-    /// The heartbeats of hooks.
+    /// The channel on which running hooks report progress.
     heartbeats: (Sender<Run>, Receiver<Run>),
 }
 
@@ -73,7 +77,7 @@ impl Handlers {
         }
     }
 
-    /// Creates new hooks for a process that starts.
+    /// Creates the handler and jobs of a new process, if the test has supplied any for its broker.
     pub(in crate::sim) fn start(&mut self, id: NodeId, protocol: &Protocol, config: &Config) {
         if let Some(configure) = self.configurations.get_mut(protocol.broker()) {
             let application = Application::new(configure(config), protocol);
@@ -84,12 +88,13 @@ impl Handlers {
         }
     }
 
-    /// Whether a process runs an embedder's hooks.
+    /// Returns whether a process has a user-supplied handler or jobs.
     pub(in crate::sim) fn has_handler(&self, id: NodeId) -> bool {
         self.running.contains_key(&id)
     }
 
-    /// What a process announces when it registers.
+    /// Returns the encoded metadata that a process announces when it registers. It is empty unless
+    /// the process was configured with a channel's builder.
     pub(in crate::sim) fn metadata(&self, id: NodeId) -> String {
         let application = self.applications.get(&id);
         application.map_or_else(String::new, |application| {
@@ -104,12 +109,14 @@ impl Handlers {
         self.open.retain(|(node, _), _| *node != id);
     }
 
-    /// Drops the future of an overdue hook, and ignores its result.
+    /// Cancels an async hook that has exceeded its timeout: drops its future, and ignores its
+    /// result.
     pub(in crate::sim) fn cancel(&mut self, id: NodeId, hook: HookId) {
         self.open.remove(&(id, hook));
     }
 
-    /// Calls the embedder's hook. Returns `false` if this process has no handler.
+    /// Calls a hook of the process's user-supplied handler. Returns `false` if the process has no
+    /// such handler.
     pub(in crate::sim) fn call(&mut self, id: NodeId, call: &HookCall) -> bool {
         let Some(handler) = self.running.get(&id) else {
             return false;
@@ -132,19 +139,22 @@ impl Handlers {
         true
     }
 
-    /// As [`Self::call`], for a hook whose result a fault has decided.
+    /// Calls a hook of the process's user-supplied handler and ignores its result, because an
+    /// injected fault has already decided the outcome.
     pub(in crate::sim) fn call_and_ignore(&mut self, id: NodeId, call: &HookCall) {
         if let (true, HookCall::Hook(run, _)) = (self.call(id, call), call) {
             self.open.remove(&(id, *run));
         }
     }
 
-    /// The next hook that has sent a heartbeat.
+    /// Takes the next queued progress report, and returns the hook call that sent it, or `None` if
+    /// there is none.
     pub(in crate::sim) fn next_heartbeat(&self) -> Option<Run> {
         self.heartbeats.1.try_recv().ok()
     }
 
-    /// The next result of a process that still runs.
+    /// Takes the next queued hook result, if any. Skips the results of cancelled hooks and of
+    /// processes that have exited.
     pub(in crate::sim) fn next_result(&mut self) -> Option<Ended> {
         while let Ok((id, run, result)) = self.results.try_recv() {
             if self.open.remove(&(id, run)).is_some() {
@@ -154,7 +164,7 @@ impl Handlers {
         None
     }
 
-    /// Whether a call has not completed.
+    /// Returns whether any hook call of a user-supplied handler has not completed.
     pub(in crate::sim) fn has_pending_calls(&self) -> bool {
         !self.open.is_empty()
     }

@@ -1,4 +1,4 @@
-//! The hook calls and jobs of a process, including those of an embedder.
+//! The hook calls and jobs of a simulated process, including user-supplied ones.
 
 pub(super) mod application;
 pub(super) mod calls;

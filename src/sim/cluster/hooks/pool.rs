@@ -11,7 +11,7 @@ use std::time::Duration;
 /// calls. A hook that takes no time needs none.
 #[derive(Clone, Copy, Debug)]
 pub struct HookPool {
-    /// The number of connections.
+    /// The number of connections in each process's pool.
     pub size: usize,
     /// How long a hook waits for a connection before it fails.
     pub patience: Duration,
@@ -33,7 +33,7 @@ impl HookPool {
     }
 }
 
-/// The connections of one process.
+/// The state of one process's connection pool: when each reserved connection becomes free.
 ///
 /// A hook's duration is drawn when it is called, so its wait is known at once and needs no events.
 /// A cancelled hook keeps its turn, like a query that the server still runs.
@@ -43,8 +43,8 @@ pub(in crate::sim) struct Connections {
 }
 
 impl Connections {
-    /// Reserves the next free connection for `work`. Returns the time until that work is done, or
-    /// `None` if the wait would exceed the pool's patience.
+    /// Reserves the next free connection for the duration `work`. Returns the time until that work
+    /// is done, or `None` if the wait would exceed [`HookPool::patience`].
     pub(in crate::sim) fn reserve(
         &mut self,
         pool: &HookPool,
@@ -55,7 +55,7 @@ impl Connections {
             return Some(work);
         }
         let mut wait = Duration::ZERO;
-        // This takes more than one turn only after the pool was made smaller.
+        // This loop repeats only after the pool was made smaller.
         while self.free_at.len() >= pool.size {
             let Reverse(free_at) = self.free_at.peek()?;
             wait = free_at.since(now);

@@ -13,11 +13,12 @@ pub(in crate::sim) struct RunningHook {
     pub(in crate::sim) call: HookCall,
     pub(in crate::sim) kind: HookKind,
     pub(in crate::sim) bundle: BundleId,
-    /// The default for `prepare`, which has none.
+    /// The fencing token of the hook call. It is `Fence::default()` for `prepare`, which has no
+    /// token.
     pub(in crate::sim) fence: Fence,
-    /// The fault that stalls it before its work begins.
+    /// The fault that delays the start of the hook's work, or `None` if the hook is not stalled.
     pub(in crate::sim) stall: Option<HookStall>,
-    /// Whether the hook was dropped, and its failure is about to be reported.
+    /// Whether the hook was cancelled after its timeout, and its failure is about to be reported.
     pub(in crate::sim) is_dropped: bool,
     /// How long the hook waits for a pooled connection and uses it; `None` without a pool.
     pub(in crate::sim) pool_time: Option<Duration>,

@@ -8,7 +8,7 @@ use crate::protocol::{
 use crate::state::{Body, Change, Entry};
 use std::fmt;
 
-/// An entry as text.
+/// Formats a log entry for the trace.
 pub(in crate::sim) struct EntryText<'a>(pub(in crate::sim) &'a Entry);
 
 impl fmt::Display for EntryText<'_> {
@@ -42,7 +42,7 @@ impl fmt::Display for EntryText<'_> {
     }
 }
 
-/// An event of a protocol as text.
+/// Formats an input event of the protocol for the trace.
 pub(in crate::sim) struct EventText<'a>(pub(in crate::sim) &'a Event);
 
 impl fmt::Display for EventText<'_> {
@@ -131,7 +131,7 @@ fn registry(f: &mut fmt::Formatter<'_>, answer: &RegistryAnswer) -> fmt::Result 
     }
 }
 
-/// A request as text.
+/// Formats a request to a broker for the trace.
 pub(in crate::sim) struct RequestText<'a>(pub(in crate::sim) &'a Request);
 
 impl fmt::Display for RequestText<'_> {
@@ -147,7 +147,7 @@ impl fmt::Display for RequestText<'_> {
     }
 }
 
-/// A command of a protocol as text.
+/// Formats an output command of the protocol for the trace.
 pub(in crate::sim) struct CommandText<'a>(pub(in crate::sim) &'a Command);
 
 impl fmt::Display for CommandText<'_> {
@@ -183,7 +183,7 @@ impl fmt::Display for CommandText<'_> {
     }
 }
 
-/// A hook as text.
+/// Formats a hook call for the trace.
 pub(in crate::sim) struct HookText<'a>(pub(in crate::sim) &'a Hook);
 
 impl fmt::Display for HookText<'_> {

@@ -15,7 +15,7 @@ use crate::sim::cluster::workload::compaction::compact_step;
 use crate::sim::cluster::workload::operator::Operator;
 
 impl SimulatedCluster {
-    /// Processes one event.
+    /// Dispatches a scheduled event to the part of the simulation that handles it.
     pub(in crate::sim) fn process(&mut self, event: Event) {
         match event {
             Event::Read(id) => self.read(id),
@@ -87,7 +87,8 @@ impl SimulatedCluster {
         }
     }
 
-    /// Starts a broker once its closing or paused process has exited.
+    /// Starts a broker, unless it is running or has to stay down. If its process is closing or
+    /// paused, tries again later.
     fn start_after_exit(&mut self, broker: BrokerId) {
         if self.faults.stays_down(&broker) {
             return;
@@ -111,7 +112,8 @@ impl SimulatedCluster {
         self.add_broker(&broker);
     }
 
-    /// Does the periodic checks and the background work.
+    /// Expires hook faults, checks the invariants that have a time limit, runs the application's
+    /// background writes, and schedules the next sweep.
     fn sweep(&mut self) {
         self.faults.expire(self.now());
         self.checkers.check_deadlines(&self.world, &self.faults);
@@ -126,7 +128,8 @@ impl SimulatedCluster {
         self.world.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
     }
 
-    /// Work that no client asks for, such as expiry: each process increments one of its counters.
+    /// Makes each running process increment one of its counters, to simulate writes that no client
+    /// asks for, such as expiring old data.
     fn work_in_background(&mut self) {
         for id in self.world.node_ids() {
             let node = self.world.node(id);
@@ -149,7 +152,7 @@ impl SimulatedCluster {
         }
     }
 
-    /// A client's request arrives at a process.
+    /// Handles a client's request at a process, or queues it if the process is paused.
     fn serve(&mut self, id: NodeId, request: ClientRequest) {
         let node = self.world.node_mut(id);
         if node.state == ProcessState::Paused {

@@ -15,23 +15,25 @@ use std::time::Duration;
 /// The interval between checks of the invariants that have a time limit.
 pub(in crate::sim) const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A scheduled event.
+/// An event in a simulated cluster's queue, which is processed at its scheduled virtual time.
 #[derive(Debug)]
 pub(in crate::sim) enum Event {
-    /// A process reads its tail.
+    /// A process reads new records from the log.
     Read(NodeId),
-    /// A process is woken, at the true time that it asked for.
+    /// A timer of a process's protocol fires. The `Tick` is the scheduled simulation time, by which
+    /// a superseded timer is recognised.
     Wake(NodeId, Tick),
-    /// The tasks of a process are polled, at the true time that was set for it.
+    /// The async tasks of a process are polled. The `Tick` is the scheduled simulation time, by
+    /// which a superseded poll is recognised.
     RunApplication(NodeId, Tick),
-    /// A process gets an input.
+    /// An input event is delivered to the protocol of a process.
     Deliver(NodeId, protocol::Event),
     /// An append arrives at the log.
     Append(NodeId, Append, Delivery),
-    /// A request arrives at the registry. It was sent at this local time, and its answer will be
-    /// late by this duration.
+    /// A process's call arrives at the registry. The `Tick` is when it was sent, on the process's
+    /// clock, and the `Duration` is the extra delay of its answer.
     Registry(NodeId, RegistryCall, Tick, Delivery, Duration),
-    /// A slow call to the registry no longer holds up the next one.
+    /// A slow call to the registry ends, so that the process can send its next queued call.
     SlowCallEnds(NodeId, RegistryCall),
     /// A client makes a request.
     NewRequest,
@@ -47,7 +49,7 @@ pub(in crate::sim) enum Event {
     Put(Put),
     /// A stalled hook continues, wakes up or reports progress.
     StalledHook(NodeId, HookId),
-    /// The host of the log fails, with all brokers.
+    /// The host that runs the log and all brokers fails.
     HostFails(HostFailure),
     /// The disk has free space again.
     FreeDiskSpace,
@@ -63,7 +65,7 @@ pub(in crate::sim) enum Event {
     Place(NodeId),
     /// The operator sends a command.
     Operate,
-    /// The leader balances.
+    /// Brokers publish load reports, and run their balancers and splitters.
     Balance,
     /// The strategy of a process has finished its plan.
     Planned(NodeId, Box<PlannedRound>),
@@ -73,17 +75,18 @@ pub(in crate::sim) enum Event {
     Fault,
     /// The leader begins to compact.
     Compact,
-    /// The next step of a compaction.
+    /// A process runs the next step of its compaction.
     CompactStep(NodeId, Box<Attempt>),
     /// The invariants that have a time limit are checked.
     Sweep,
 }
 
-/// How the host of the log and all brokers fails.
+/// A way in which the host that runs the log and all brokers can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum HostFailure {
-    /// The host's process ends.
+    /// The process that runs the log and all brokers is killed. Written data survives, even if it
+    /// was not synced.
     Killed,
-    /// The power fails.
+    /// The host loses power, and a random part of the unsynced data is lost.
     PowerCut,
 }

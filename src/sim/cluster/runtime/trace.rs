@@ -9,10 +9,11 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::hash::Hasher;
 
-/// How many lines are kept.
+/// The number of most recent lines that a [`Trace`] keeps.
 pub const LINES_KEPT: usize = 1_000;
 
-/// The last lines, and a hash of all lines.
+/// A text record of a simulation's events. It keeps the last [`LINES_KEPT`] lines, and a hash of
+/// all lines.
 #[derive(Debug)]
 pub struct Trace {
     lines: VecDeque<String>,
@@ -31,12 +32,12 @@ impl Default for Trace {
 }
 
 impl Trace {
-    /// The last [`LINES_KEPT`] lines.
+    /// Returns the most recent lines of the trace, oldest first, up to [`LINES_KEPT`].
     pub fn lines(&self) -> impl Iterator<Item = &str> {
         self.lines.iter().map(String::as_str)
     }
 
-    /// The lines from number `count` on, counted from zero, as far as they are kept.
+    /// Returns the lines recorded after the first `count`, except those that are no longer kept.
     pub(in crate::sim) fn lines_from(&self, count: u64) -> impl Iterator<Item = &str> {
         let new = usize::try_from(self.count.saturating_sub(count)).unwrap_or(usize::MAX);
         let first = self.lines.len().saturating_sub(new);

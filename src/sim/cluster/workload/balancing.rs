@@ -26,10 +26,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many topics each bundle has.
+/// The number of topics generated for each bundle when owners plan their own splits.
 const TOPICS: u32 = 8;
 
-/// The moves and splits that brokers plan and have asked for.
+/// The balancing state of a simulated cluster: the load reports, each process's balancer and
+/// splitter, and their pending requests.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Balancing {
     reports: LoadReports,
@@ -42,7 +43,8 @@ pub(in crate::sim) struct Balancing {
     asked: BTreeMap<Ticket, (NodeId, BundleId)>,
 }
 
-/// What a round of balancing reads at one process.
+/// Supplies a balancing round with the protocol state, load reports and recent moves that one
+/// process sees.
 struct ProcessInput<'a> {
     world: &'a World,
     balancing: &'a Balancing,
@@ -92,7 +94,9 @@ impl Balancing {
         Vec::new()
     }
 
-    /// Begins a round if one is due. Planning takes time, during which other events run.
+    /// Begins a balancing round on a process if one is due, and returns the requests that its
+    /// balancer is ready to submit. The new plan arrives in a later event, so other events can run
+    /// during planning.
     fn begin_round(
         &mut self,
         world: &mut World,
@@ -122,7 +126,8 @@ impl Balancing {
         self.start_due(world, id, balancer)
     }
 
-    /// Checks a plan as a channel does, and returns its moves.
+    /// Hands a finished plan to the process's balancer, which checks it against the current state,
+    /// and returns the requests that are due. Discards the plan if the process is not running.
     pub(in crate::sim) fn finish_round(
         &mut self,
         world: &mut World,
@@ -139,7 +144,8 @@ impl Balancing {
         Vec::new()
     }
 
-    /// The entry that a process is about to read, if it has a balancer.
+    /// Returns the log entry that `event` delivers, with its position. Returns `None` for other
+    /// events, or if the process has no balancer.
     pub(in crate::sim) fn entry_for_balancer(
         &self,
         id: NodeId,
@@ -196,7 +202,8 @@ impl Balancing {
         submissions
     }
 
-    /// Splits a broker's own bundles, if owners do that.
+    /// Plans splits of a process's own bundles, and returns the requests for them. Returns no
+    /// requests unless the workload has [`SplitBy::Owners`].
     pub(in crate::sim) fn split_at(
         &mut self,
         world: &mut World,

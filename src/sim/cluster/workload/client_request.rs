@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// A client's request for a key.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct ClientRequest {
-    /// The request's number. A write writes this number.
+    /// The request's unique number, which a write also uses as its value.
     pub(in crate::sim) number: u64,
     pub(in crate::sim) namespace: Namespace,
     pub(in crate::sim) key: u32,
@@ -23,18 +23,19 @@ pub(in crate::sim) enum Operation {
     Increment,
 }
 
-/// The reply to a client.
+/// A broker's reply to a simulated client's read or write.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::sim) enum Reply {
-    /// The value of the key.
+    /// A read succeeded, and returned this value.
     Value(u64),
-    /// The value is written.
+    /// Storage accepted the client's write.
     Written,
-    /// Nothing was done: this broker does not serve the key, or storage refused it.
+    /// The request had no effect, because the broker does not serve the key, or storage rejected
+    /// its fencing token.
     Refused,
 }
 
-/// A write request, or its response, in flight.
+/// A client's write on its way from a broker to storage, or back with the response.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct Write {
     pub(in crate::sim) node: NodeId,
@@ -42,7 +43,7 @@ pub(in crate::sim) struct Write {
     pub(in crate::sim) request: ClientRequest,
 }
 
-/// The fence with which an owner uses storage.
+/// The broker, bundle and fencing token of an access to storage.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct Access {
     pub(in crate::sim) broker: BrokerId,
@@ -50,12 +51,12 @@ pub(in crate::sim) struct Access {
     pub(in crate::sim) fence: Fence,
 }
 
-/// The value of a key.
+/// The stored value of a key's register, and its version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::sim) struct Stored {
     /// The number of writes to the key.
     pub(in crate::sim) version: u64,
-    /// The number of the last write; zero before the first.
+    /// The register's value: the request number of the last write, or zero before the first.
     pub(in crate::sim) value: u64,
 }
 

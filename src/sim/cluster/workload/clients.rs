@@ -24,7 +24,8 @@ pub(in crate::sim) struct Clients {
 }
 
 impl Clients {
-    /// Makes a client's request, and schedules the next one. Returns the lookup that it needs.
+    /// Generates a random client request, and schedules the next one. Returns the lookup to submit
+    /// first, or `None` if there is none, as when the request goes straight to a cached owner.
     pub(in crate::sim) fn new_client_request(
         &mut self,
         world: &mut World,
@@ -93,7 +94,8 @@ impl Clients {
         }
     }
 
-    /// Delivers a reply to a client, and checks it.
+    /// Passes a client's reply to the linearizability checker. After a refusal, also forgets the
+    /// key's cached owner.
     pub(in crate::sim) fn on_reply(
         &mut self,
         checkers: &mut Checkers,

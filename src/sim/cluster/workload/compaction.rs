@@ -12,16 +12,17 @@ use crate::sim::rng::Span;
 use crate::snapshot;
 use std::time::Duration;
 
-/// How long one step takes.
+/// The range of virtual time between two steps of a compaction.
 const STEP: Span = Span::millis(1, 200);
 
-/// The items per step. The number is small, so that a compaction spans many events.
+/// How many entries one step of a compaction reads, or how many rows it writes. The number is
+/// small, so that a compaction spans many events.
 const STEP_ITEMS: usize = 16;
 
 /// The schedule of compactions.
 #[derive(Debug)]
 pub(in crate::sim) struct Compaction {
-    /// How often the leader compacts, if it does.
+    /// The range of the interval between compactions, or `None` if the leader never compacts.
     every: Option<Span>,
 }
 

@@ -21,7 +21,7 @@ pub(in crate::sim) struct Jobs {
     workers: BTreeMap<BrokerId, Vec<Arc<Deployment>>>,
 }
 
-/// One job on one worker. It outlasts the worker's processes.
+/// The state of one job on one worker, which survives restarts of the worker.
 #[derive(Debug)]
 struct Deployment {
     job: Namespace,
@@ -61,7 +61,8 @@ impl Jobs {
         self.workers.keys()
     }
 
-    /// Gives a new process of a worker its jobs.
+    /// Adds the jobs of `worker` to the builder of its new process, which serves no other
+    /// namespaces.
     pub(in crate::sim) fn configure(
         &self,
         worker: &BrokerId,
@@ -107,7 +108,7 @@ impl Jobs {
         self.has_partition(bundle) && tasks.is_none_or(|tasks| tasks.load(Ordering::Relaxed) == 0)
     }
 
-    /// Lets all tasks succeed from their next start on.
+    /// Repairs all broken jobs, so that their tasks no longer fail from their next start on.
     pub(in crate::sim) fn repair(&mut self) {
         for deployment in self.workers.values().flatten() {
             deployment.is_broken.store(false, Ordering::Relaxed);

@@ -20,12 +20,13 @@ use std::sync::Arc;
 /// The load reports that have arrived.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct LoadReports {
-    /// The newest report of each broker, and its timestamp in true time.
+    /// The newest load report of each broker, with its timestamp on the simulation's clock.
     arrived: BTreeMap<BrokerId, (Tick, BrokerLoad)>,
 }
 
 impl LoadReports {
-    /// Publishes a load report for every running process.
+    /// Publishes a random load report for every running process, subject to its broker's report
+    /// faults.
     pub(in crate::sim) fn report_loads(&mut self, world: &mut World, faults: &ActiveFaults) {
         let now = world.now();
         for index in 0..world.nodes.len() {
@@ -46,7 +47,7 @@ impl LoadReports {
                     last.into_iter().for_each(|(at, _)| *at = now);
                     continue;
                 }
-                // It claims the bundles of others.
+                // The faulty broker also claims the bundles of others.
                 Some(FaultKind::WrongReports) => {
                     let rows = world.history.table.rows();
                     rows.map(|(bundle, _)| bundle.clone()).collect()
@@ -67,7 +68,8 @@ impl LoadReports {
         }
     }
 
-    /// The reports of all brokers, as a process sees them by its own clock.
+    /// Returns the newest load report of each broker, with timestamps converted to the clock of the
+    /// process `id`.
     pub(in crate::sim) fn reports_at(&self, world: &World, id: NodeId) -> Vec<Reported> {
         let clock = world.node(id).clock;
         let arrived = self.arrived.iter();
@@ -79,7 +81,8 @@ impl LoadReports {
         arrived.map(reported).collect()
     }
 
-    /// A process's report of its own load.
+    /// Returns the name and the newest load report of a process's own broker, or `None` if it has
+    /// no report.
     pub(in crate::sim) fn own_report(
         &self,
         world: &World,
@@ -90,7 +93,8 @@ impl LoadReports {
         Some((broker.clone(), load.clone()))
     }
 
-    /// Two zones, and a custom metric that copies the CPU usage, including invalid values.
+    /// Returns a profile for each broker with a report. It has one of two `zone` labels, and a
+    /// `queue` metric that copies the CPU usage, including invalid values.
     pub(in crate::sim) fn profiles(&self) -> Profiles {
         let zones = ["0", "1"].into_iter().cycle();
         let reports = self.arrived.iter().zip(zones);
@@ -103,7 +107,7 @@ impl LoadReports {
     }
 }
 
-/// Draws a load that is independent of the previous one.
+/// Draws a load report with random resource usage, and random traffic for each of `bundles`.
 fn draw_load(rng: &mut Rng, bundles: Vec<BundleId>) -> BrokerLoad {
     let percent = rng.below(100) as f64;
     let messages = |bundle| (bundle, 2.0 * rng.below(10_000) as f64);

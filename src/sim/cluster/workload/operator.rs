@@ -95,7 +95,7 @@ impl<'a> Operator<'a> {
         cluster.world.queue.schedule(back, Event::Start(broker));
     }
 
-    /// Closes a broker, and starts it again later.
+    /// Closes or drains a random running broker, and schedules its restart.
     fn close_one(&mut self, brokers: &[BrokerId]) {
         let running: Vec<BrokerId> = self.cluster.running_brokers().cloned().collect();
         let Some(broker) = self.cluster.world.rng.pick(&running).cloned() else {
@@ -140,8 +140,9 @@ impl<'a> Operator<'a> {
         cluster.world.queue.schedule(limit, Event::Start(broker));
     }
 
-    /// Upgrades the brokers that are too old for the log's protocol version. Others may stay older:
-    /// brokers of two versions must work together for any length of time.
+    /// Stops the rolling upgrade. If the log's protocol version has been raised, kills the outdated
+    /// processes, so that their next start uses the new release. Otherwise older brokers stay,
+    /// because two versions must work together for any length of time.
     pub(in crate::sim) fn end_upgrade(&mut self) {
         let cluster = &mut *self.cluster;
         cluster.world.upgrade.every = None;
@@ -166,8 +167,9 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Does what `place_namespace` does at startup, for all namespaces. A bundle is wanted from
-    /// then on if the process is healthy, up to date, and may have the bundle itself.
+    /// Makes a process request owners for all free bundles, as a service that calls
+    /// `place_namespace` at startup does. The checkers then require each bundle to be served if the
+    /// process is healthy, has the bundle's current row, and may own it.
     pub(in crate::sim) fn place_free_bundles(&mut self, id: NodeId) {
         let node = self.cluster.world.node(id);
         if node.state != ProcessState::Running || node.is_closing {
