@@ -4,8 +4,8 @@ use crate::clock::{Clock, ManualClock, Tick};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The scheduled events. Those with the same time run in the order in which they were scheduled, so
-/// a run depends on its seed alone.
+/// A queue of events, ordered by virtual time. Events with the same time run in the order in which
+/// they were scheduled, so a run depends on its seed alone.
 #[derive(Debug)]
 pub(super) struct EventQueue<E> {
     clock: ManualClock,
@@ -22,7 +22,7 @@ impl<E> EventQueue<E> {
         }
     }
 
-    /// The true time, which no broker's clock shows exactly.
+    /// Returns the current virtual time, without the offset and drift of any broker's clock.
     pub(super) fn now(&self) -> Tick {
         self.clock.now()
     }
@@ -53,7 +53,7 @@ impl<E> EventQueue<E> {
         self.events.retain(|_, event| keep(event));
     }
 
-    /// Moves time to `until`.
+    /// Advances the clock to `until`, without processing events.
     pub(super) fn advance_to(&mut self, until: Tick) {
         self.clock.set(until);
     }

@@ -33,7 +33,7 @@ pub use RandomLoad as MadeUp;
 #[deprecated(note = "renamed to `SimulatedCluster`")]
 pub use SimulatedCluster as Cluster;
 
-/// The old names of [`run`].
+/// Deprecated names for items of [`run`], kept for programs of earlier releases.
 #[doc(hidden)]
 pub mod play {
     #[deprecated(note = "renamed to `sim::run::ClusterRun`")]
@@ -41,7 +41,7 @@ pub mod play {
     pub use crate::sim::run::{Compacted, Ending, Error, Round};
 }
 
-/// The old names of [`run`].
+/// The deprecated name of [`FastRun`], kept for programs of earlier releases.
 #[doc(hidden)]
 pub mod trial {
     #[deprecated(note = "renamed to `sim::run::FastRun`")]

@@ -13,7 +13,7 @@ impl Rng {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// A number below `bound`; zero if `bound` is zero.
+    /// Returns a random number in `0..bound`, or zero if `bound` is zero.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         self.0.next_u64().checked_rem(bound).unwrap_or(0)
     }
@@ -30,20 +30,20 @@ impl Rng {
         span.min + Duration::from_micros(self.below(width + 1))
     }
 
-    /// One of the items.
+    /// Returns a random item of `all`, or `None` if it is empty.
     pub(super) fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
         let index = self.below(u64::try_from(all.len()).unwrap_or(0));
         all.get(usize::try_from(index).unwrap_or(0))
     }
 }
 
-/// A range of durations.
+/// An inclusive range of durations, from which the simulator draws delays and intervals at random.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(alias = "DurationRange")]
 pub struct Span {
-    /// The shortest time.
+    /// The shortest duration in the range, inclusive.
     pub min: Duration,
-    /// The longest time.
+    /// The longest duration in the range, inclusive.
     pub max: Duration,
 }
 

@@ -13,7 +13,8 @@ impl LoadModel {
         self.metrics.insert(name.into(), metric);
     }
 
-    /// The points of the fullest metric on a broker with the bundles that `served` gives.
+    /// Returns the usage of a broker's fullest application metric at time `at`, in percent of its
+    /// limit, if the broker serves the bundles that `served` yields. Returns 0 without metrics.
     pub(in crate::sim) fn metric_points<'a, I: Iterator<Item = &'a BundleId>>(
         &self,
         served: impl Fn() -> I,
@@ -34,8 +35,8 @@ impl LoadModel {
             .insert(key.into(), value.into());
     }
 
-    /// Sets how much longer a bundle of a namespace is unavailable when a plan moves it. Its owner
-    /// reports that.
+    /// Sets the extra time for which a bundle of `namespace` is unavailable when the strategy moves
+    /// it. Brokers include this cost in their load reports.
     pub fn set_move_cost(&mut self, namespace: Namespace, cost: Duration) {
         self.move_costs.insert(namespace, cost);
     }
@@ -48,7 +49,8 @@ impl LoadModel {
         self.move_costs.get(bundle.namespace()).copied()
     }
 
-    /// The metrics, labels and move costs that go with these reports.
+    /// Returns the profile of each broker in `load`: its application metrics, its labels and the
+    /// move costs of its bundles.
     pub(in crate::sim) fn profiles(&self, load: &ClusterLoad) -> Profiles {
         let cost = |bundle: &BundleId| {
             self.move_cost(bundle)

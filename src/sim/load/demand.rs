@@ -6,15 +6,19 @@ use crate::planner::{BundleLoad, ClusterLoad, Traffic};
 use std::iter::Sum;
 use std::ops::Add;
 
-/// The load of one bundle, as reported or described.
+/// The base load of one bundle, from a load report or a synthetic cluster, before variation over
+/// time and events are applied.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Demand {
     pub(super) load: BundleLoad,
-    /// The CPU time of one message, compared with others. In reports all messages cost the same.
+    /// The CPU work of each message per second. For a synthetic cluster, it is in percent of one
+    /// core. For load reports it is 1, because all their messages count as equally expensive.
     pub(super) work_per_message: f64,
-    /// The bundle's load compared with the average bundle of its namespace.
+    /// The bundle's load as a multiple of the average in its synthetic namespace; 1 for reported
+    /// load.
     pub(super) share: f64,
-    /// The namespace whose shape its load follows; `None` if its load stays the same.
+    /// The index of the bundle's namespace in `LoadModel::groups`, which says how its load varies
+    /// over time. `None` for reported load.
     pub(super) group: Option<usize>,
     /// The bundle's number, which selects its random stream.
     pub(super) number: u64,
@@ -24,14 +28,15 @@ pub(super) struct Demand {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct ServedLoad {
     pub(super) load: BundleLoad,
-    /// The CPU work: messages, each weighted by its cost.
+    /// The CPU work of the load: messages per second, each weighted by its bundle's
+    /// `work_per_message`.
     pub(super) work: f64,
 }
 
-/// All bundles of a moment, found by name.
+/// The base load of every bundle at one time, indexed by bundle.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Demands {
-    /// In order of their names.
+    /// Every bundle with its base load, sorted by bundle.
     all: Vec<(BundleId, Demand)>,
     /// The index of each bundle in `all`. Never iterated, so its order does not matter.
     places: IdMap<BundleId, usize>,
@@ -57,7 +62,8 @@ impl Demand {
         }
     }
 
-    /// The load at `factor` times the reported or described one.
+    /// Returns the bundle's load, scaled by its `share`, with its short-term traffic also
+    /// multiplied by `factor`.
     pub(super) fn times(&self, factor: f64) -> ServedLoad {
         let factor = factor * self.share;
         let load = BundleLoad {
@@ -87,7 +93,7 @@ impl Demands {
         }
     }
 
-    /// The bundles of a cluster's load reports.
+    /// Collects the load of every bundle in `reports`. A bundle without figures gets zero load.
     pub(super) fn reported(reports: &ClusterLoad) -> Self {
         let bundles = reports.brokers.values().flat_map(|load| &load.bundles);
         Self::new(
@@ -105,7 +111,8 @@ impl Demands {
         self.all.iter_mut().map(|(_, demand)| demand)
     }
 
-    /// The bundles that share keys with this one, each with the share of its own keys.
+    /// Returns the demand of each known bundle that overlaps `bundle`, with the fraction of that
+    /// known bundle's keys that lie in the overlap.
     pub(super) fn overlapping<'a>(
         &'a self,
         bundle: &'a BundleId,
@@ -128,7 +135,7 @@ impl Demands {
 }
 
 impl ServedLoad {
-    /// A share of the load, as one part of a split bundle has it.
+    /// Returns the fraction `share` (0 to 1) of this load, as for one child of a split bundle.
     pub(super) fn part(&self, share: f64) -> Self {
         let count = |whole: u64| (whole as f64 * share).round() as u64;
         Self {

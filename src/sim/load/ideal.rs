@@ -1,4 +1,5 @@
-//! A spread that no assignment of bundles to brokers can beat.
+//! Computes a lower bound on the spread (the highest broker score minus the lowest) of any
+//! assignment of bundles to brokers.
 //!
 //! The best assignment is NP-hard to find. So this bounds the hottest broker from below and the
 //! coldest from above. Where bundles are many, or a few dominate, the bound is nearly reached.
@@ -12,7 +13,7 @@ use crate::planner::{AtRandom, Constrained, Constraints, DenyReason};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A [`Capacity`] in one dimension.
+/// A broker's usage of one resource, in percent, as a linear function: `idle + slope * load`.
 #[derive(Clone, Copy, Debug)]
 struct Line {
     idle: f64,
@@ -20,8 +21,9 @@ struct Line {
 }
 
 impl LoadModel {
-    /// A spread, in points, that no assignment of the bundles of these brokers beats under the
-    /// constraints.
+    /// Returns a lower bound on the highest broker score minus the lowest, in percentage points,
+    /// for any reassignment of the bundles in `served` among their brokers that `constraints`
+    /// allow.
     pub(in crate::sim) fn least_spread(
         &self,
         served: &[(&BrokerId, Vec<&BundleId>)],
@@ -71,7 +73,7 @@ impl LoadModel {
 }
 
 impl Capacity {
-    /// Counts a bundle that cannot move as idle load.
+    /// Adds the load of a bundle that cannot move to the broker's idle usage.
     fn pin(&mut self, bundle: &PerResource) {
         self.idle.resize(self.slope.len(), 0.0);
         for ((idle, slope), amount) in self.idle.iter_mut().zip(&self.slope).zip(bundle) {
@@ -87,12 +89,15 @@ impl Capacity {
     }
 }
 
-/// The bundles that may use the same brokers, by those brokers. Both are indexes.
+/// Bundles grouped into pools by the set of brokers that may own them. The keys hold indexes of
+/// brokers, and the values indexes of bundles.
 #[derive(Debug, Default)]
 struct Pools(BTreeMap<BTreeSet<usize>, Vec<usize>>);
 
 impl Pools {
-    /// Groups bundles, each given with its owner. A namespace may also stay where it is.
+    /// Groups `bundles`, each given with the index of its owner, by the brokers that `constraints`
+    /// allow. The current owners of a namespace always count as allowed. Returns no pools if there
+    /// are no allow lists and no drained brokers.
     fn new(
         brokers: &[BrokerId],
         bundles: &[(usize, &BundleId)],
@@ -123,14 +128,14 @@ impl Pools {
         pools
     }
 
-    /// Returns the bundles of the pools whose brokers pass a test.
+    /// Returns the indexes of the bundles whose set of allowed brokers satisfies `test`.
     fn bundles(&self, test: impl Fn(&BTreeSet<usize>) -> bool) -> impl Iterator<Item = &usize> {
         let pools = self.0.iter().filter(move |(hosts, _)| test(hosts));
         pools.flat_map(|(_, bundles)| bundles)
     }
 }
 
-/// Returns a lower bound for the hottest broker minus the coldest, in points.
+/// Returns a lower bound on the highest broker score minus the lowest, in percentage points.
 ///
 /// The bounds for the whole cluster also hold for each pool and for the brokers outside of it: they
 /// carry at least the bundles that can go nowhere else, and at most those that may use one of them.
@@ -167,7 +172,7 @@ fn pick(amounts: &PerResource, resource: usize) -> f64 {
     amounts.get(resource).copied().unwrap_or(0.0)
 }
 
-/// Returns a score that some broker reaches in every assignment.
+/// Returns a lower bound on the highest broker score in any assignment of `bundles` to `brokers`.
 fn hottest(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
     let mut hottest: f64 = 0.0;
     for resource in 0..brokers.first().map_or(0, |broker| broker.slope.len()) {
@@ -181,9 +186,10 @@ fn hottest(brokers: &[Capacity], bundles: &[PerResource]) -> f64 {
     hottest
 }
 
-/// Returns a score that some broker does not exceed in any assignment; at most `above`.
+/// Returns an upper bound on the lowest broker score in any assignment of `bundles` to `brokers`,
+/// capped at `above`.
 fn coldest(brokers: &[Capacity], bundles: &[PerResource], above: f64) -> f64 {
-    // One dimension in which no broker is colder than in any resource.
+    // Combines the resources into one, whose usage on each broker is at least that of any real one.
     let hull = Line {
         idle: 0.0,
         slope: f64::MIN_POSITIVE,
@@ -204,8 +210,11 @@ fn coldest(brokers: &[Capacity], bundles: &[PerResource], above: f64) -> f64 {
     coldest_upper_bound(&hulls, masses, above)
 }
 
-/// Some broker reaches the level of all. And of the `k * n + 1` biggest bundles, one of `n` brokers
-/// has `k + 1`.
+/// Returns a lower bound on the highest usage of one resource, in percent, if bundles with the
+/// loads `sizes` are assigned to the brokers in `lines`.
+///
+/// Some broker has at least the usage of a perfectly even distribution. Also, by the pigeonhole
+/// principle, one of `n` brokers gets `k + 1` of the `k * n + 1` biggest bundles.
 fn hottest_lower_bound(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
     sizes.sort_by(|a, b| b.total_cmp(a));
     let idle: f64 = lines.iter().map(|line| line.idle / line.slope).sum();
@@ -219,8 +228,12 @@ fn hottest_lower_bound(lines: &[Line], mut sizes: Vec<f64>) -> f64 {
     hosts.reduce(f64::min).map_or(0.0, |host| host.max(level))
 }
 
-/// The `k` biggest bundles are on `k` brokers at most, so the rest must lift all others. And some
-/// broker has no more than its share of the count. Searches up to `above`.
+/// Returns an upper bound on the lowest usage of one resource, in percent, if bundles with the
+/// loads `sizes` are assigned to the brokers in `lines`.
+///
+/// Bisects between 0 and `above` for a usage that all brokers could reach. The `k` biggest bundles
+/// are on at most `k` brokers, so the remaining bundles must bring all other brokers to that usage.
+/// Also, some broker has no more than the average number of bundles.
 fn coldest_upper_bound(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
     sizes.sort_by(|a, b| b.total_cmp(a));
     let all: f64 = sizes.iter().sum();

@@ -12,7 +12,8 @@ use std::time::Duration;
 /// metrics. Missing ones are 0.
 pub(super) type PerResource = Vec<f64>;
 
-/// The points of a broker as a line in each resource: `idle` plus `slope` for each unit.
+/// A broker's usage of each resource, in percent of its limit, as a linear function of the load of
+/// its bundles: `idle + slope * load`.
 #[derive(Clone, Debug)]
 pub(super) struct Capacity {
     pub(super) idle: PerResource,
@@ -29,9 +30,9 @@ pub(super) struct Machine {
     pub(super) bandwidth_out: Option<Line>,
     /// Traffic that the reports do not assign to a bundle. It stays on this broker.
     pub(super) own: Traffic,
-    /// The CPU usage of other programs on the machine, in the unit of the limit.
+    /// The CPU usage of other programs on the machine, in the same unit as the CPU limit.
     pub(super) foreign: f64,
-    /// How that use changes.
+    /// How the CPU usage of other programs varies over time.
     pub(super) foreign_shape: Shape,
     /// The machine's number, which selects its random stream.
     pub(super) number: u64,
@@ -41,7 +42,7 @@ pub(super) struct Machine {
 /// more than its own health checks, so its usage is nearly all base load.
 const IDLE_SHARE: f64 = 0.01;
 
-/// The use of one resource as a line: `idle` plus `cost` for each unit of traffic.
+/// The usage of one resource as a linear function, `idle + cost * traffic`, in the unit of `limit`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Line {
     pub(super) idle: f64,
@@ -49,10 +50,11 @@ pub(super) struct Line {
     pub(super) limit: f64,
 }
 
-/// The traffic that uses a resource.
+/// A function that selects the rate on which a resource's usage depends, such as messages per
+/// second for the CPU.
 type Driver = fn(&Traffic) -> f64;
 
-/// The part of a report that describes a resource.
+/// A function that selects one resource from a broker's load report.
 type Part = fn(&BrokerLoad) -> Option<Resource>;
 
 impl Line {
@@ -63,12 +65,13 @@ impl Line {
 }
 
 impl Machine {
-    /// The machines of a cluster's load reports.
+    /// Estimates a model of each broker's machine from a cluster's load reports.
     ///
-    /// The use of an idle broker, as a share of the limit, is the least of the brokers with hardly
-    /// any traffic, or zero if all have more. The less a broker serves, the less its usage reveals
-    /// about the cost of a message. So its own cost is weighted by its traffic relative to the
-    /// busiest broker, and the rest of the weight goes to a least-squares fit over all brokers.
+    /// The idle usage, as a fraction of the limit, is the lowest usage among brokers with hardly
+    /// any traffic, or zero if there are no such brokers. The less a broker serves, the less its
+    /// usage reveals about the cost of a message. So its own cost is weighted by its traffic
+    /// relative to the busiest broker, and the rest of the weight goes to a least-squares fit over
+    /// all brokers.
     pub(super) fn all_from(reports: &ClusterLoad) -> BTreeMap<BrokerId, Self> {
         let cpu = lines(reports, |load| load.cpu, Traffic::messages);
         let direct_memory = lines(reports, |load| load.direct_memory, Traffic::bytes);
@@ -94,8 +97,8 @@ impl Machine {
         (0..).zip(&reports.brokers).map(machine).collect()
     }
 
-    /// Returns the machine's usage in points without bundles, and for each unit of their work and
-    /// of their bytes in and out.
+    /// Returns the machine's usage of CPU, inbound and outbound bandwidth at time `at`, in percent,
+    /// as linear functions of its bundles' CPU work and bytes per second.
     pub(super) fn capacity(&self, at: Duration, rng: KeyedRng) -> Capacity {
         let lines = [
             (self.cpu, self.own.messages(), self.foreign_at(at, rng)),
@@ -116,7 +119,7 @@ impl Machine {
         }
     }
 
-    /// The CPU usage of other programs.
+    /// Returns the CPU usage of other programs at time `at`, in the same unit as the CPU limit.
     fn foreign_at(&self, at: Duration, rng: KeyedRng) -> f64 {
         let streams = Streams {
             one: u64::MAX - self.number,
@@ -129,7 +132,8 @@ impl Machine {
         }
     }
 
-    /// The load that this broker reports when its bundles have this load.
+    /// Returns the broker's resource usage and traffic at time `at`, if its bundles have the total
+    /// load `served`. The result lists no bundles.
     pub(super) fn report_under(
         &self,
         served: ServedLoad,
@@ -154,7 +158,8 @@ impl Machine {
     }
 }
 
-/// The line of one resource for each broker that reports it.
+/// Fits the usage of the resource that `part` selects as a linear function of the traffic that
+/// `driver` selects, for each broker with a valid report of that resource.
 fn lines(reports: &ClusterLoad, part: Part, driver: Driver) -> BTreeMap<BrokerId, Line> {
     let known: Vec<(&BrokerId, Resource, f64)> = (reports.brokers.iter())
         .filter_map(|(broker, load)| Some((broker, part(load)?, driver(&load.traffic))))

@@ -5,16 +5,19 @@ use crate::planner::{BrokerLoad, BundleLoad, Metric};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A [metric](Metric) of a scenario. A bundle carries the sum of its two parts.
+/// An application [metric](Metric) in a scenario, such as open connections. A bundle's amount is
+/// its share of `fixed`, plus `per_message` times its messages per second.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SyntheticMetric {
-    /// The capacity of each broker; more than 0.
+    /// The amount of the metric that each broker can carry. It must be greater than 0.
     pub limit: f64,
-    /// The amount of a namespace, which its bundles share by their keys. Default: 0.
+    /// The amount of the metric that each namespace has regardless of traffic. Its bundles share
+    /// that amount in proportion to the sizes of their key ranges. Default: 0.
     pub fixed: BTreeMap<Namespace, f64>,
-    /// By namespace, the amount for each message per second. Default: 0.
+    /// For each namespace, the amount of the metric that one message per second adds to a bundle.
+    /// Default: 0.
     pub per_message: BTreeMap<Namespace, f64>,
 }
 
@@ -26,7 +29,7 @@ impl SyntheticMetric {
             && amounts.all(|amount| amount.is_finite() && *amount >= 0.0)
     }
 
-    /// The points per unit.
+    /// Returns the percentage of a broker's limit that one unit of the metric uses.
     pub(super) fn slope(&self) -> f64 {
         100.0 / self.limit
     }
@@ -39,7 +42,8 @@ impl SyntheticMetric {
             + for_namespace(&self.per_message) * load.short_term.messages()
     }
 
-    /// What a broker with this load reports.
+    /// Returns the metric as a broker would report it: the limit, and an amount for each bundle in
+    /// `broker`.
     pub(super) fn reported(&self, broker: &BrokerLoad) -> Metric {
         let bundles = broker.bundles.iter();
         let bundles =

@@ -12,24 +12,28 @@ use crate::planner::{Labels, Traffic};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The load of all brokers and bundles at any time, for any ownership.
+/// A model that computes the load of brokers and bundles at any time of a scenario, for any
+/// assignment of bundles to brokers.
 #[derive(Clone, Debug)]
 pub struct LoadModel {
     pub(super) rng: KeyedRng,
-    /// The recordings, one after the other. There is at least one, and the first holds from the
-    /// beginning.
+    /// The successive states of the machines and bundles, sorted by time. The first one also
+    /// applies before its start time. A synthetic cluster has exactly one.
     pub(super) moments: Vec<Moment>,
-    /// The brokers of all moments. Every round needs them, so collecting them on demand would make
-    /// a replay quadratic in the length of the history.
+    /// Every broker that appears in any of `moments`. Every round needs them, so collecting them on
+    /// demand would make a replay quadratic in the length of the history.
     pub(super) brokers: BTreeSet<BrokerId>,
-    /// What the bundles of each namespace have in common.
+    /// The load settings of each synthetic namespace, in the order of the cluster's description.
+    /// Empty for recorded load.
     pub(super) groups: Vec<Group>,
-    /// The measured load of each group, which replaces its shape.
+    /// Measured load factors of the synthetic namespaces over time. If set, they replace the
+    /// namespaces' [`Shape`]s.
     pub(super) trace: Option<LoadTrace>,
-    /// Whether brokers saturate. They do not if a recording shows one above its limit, because the
-    /// limit is then not its capacity.
+    /// Whether a broker's reported CPU usage is capped at its limit. This is `false` if a recording
+    /// shows a broker above its limit, because the limit is then not its real capacity.
     pub(super) enforces_cpu_limit: bool,
-    /// The factor of all traffic that events have set, and those of single namespaces.
+    /// The factor by which events have multiplied the traffic of all namespaces. `factors` has the
+    /// additional factors of single namespaces.
     pub(super) factor: f64,
     pub(super) factors: BTreeMap<Namespace, f64>,
     /// The topics that events have added.
@@ -41,27 +45,29 @@ pub struct LoadModel {
     /// Whether the next owner of a bundle opens it while the current one serves.
     pub(in crate::sim) prepares: bool,
     pub(in crate::sim) hooks: Vec<SyntheticHooks>,
-    /// `None` for the default of a channel with the strategy.
+    /// How long balancing pauses after a broker has left. `None` selects the default that a real
+    /// broker has with the scenario's strategy.
     pub(in crate::sim) roll_out_pause: Option<Duration>,
     /// The rounds before which another leader takes over.
     pub(in crate::sim) leader_changes: BTreeSet<u32>,
 }
 
-/// Machines and bundles from one moment on.
+/// The machines of the brokers and the base load of the bundles, from the time `from` until the
+/// model's next moment.
 #[derive(Clone, Debug)]
 pub(super) struct Moment {
     pub(super) from: Duration,
     pub(super) machines: BTreeMap<BrokerId, Machine>,
     pub(super) demands: Demands,
-    /// The bundles of each broker in the reports; empty for a described cluster.
+    /// The bundles of each broker in the recorded reports; empty for a synthetic cluster.
     pub(super) owners: BTreeMap<BrokerId, BTreeSet<BundleId>>,
 }
 
-/// What the bundles of one namespace have in common.
+/// The load settings that all bundles of one synthetic namespace share.
 #[derive(Clone, Debug)]
 pub(super) struct Group {
     pub(super) shape: Shape,
-    /// How uneven their loads are; see
+    /// The Pareto exponent of the bundles' loads, or `None` if their loads are equal; see
     /// [`SyntheticNamespace::tail`](super::SyntheticNamespace::tail).
     pub(super) tail: Option<f64>,
 }
@@ -115,8 +121,9 @@ impl LoadModel {
             .extend(labels.map(|labels| (copy.clone(), labels)));
     }
 
-    /// Replaces the shapes of a described cluster's load. There is a row for each `step` in time,
-    /// with a factor for each namespace in the order of the description.
+    /// Makes a synthetic cluster's load follow a measured trace instead of its namespaces'
+    /// [`Shape`]s. `rows` has a row for each `step` of time, with a load factor for each namespace
+    /// in the order of the description. The last row applies forever.
     #[doc(hidden)]
     pub fn set_trace(&mut self, step: Duration, rows: Vec<Vec<f32>>) {
         let rows = rows.into();
@@ -150,7 +157,7 @@ impl LoadModel {
         self
     }
 
-    /// Whether the load can only change by events and moves from here on.
+    /// Returns whether the load is independent of time, so that only events and moves change it.
     #[must_use]
     pub fn is_constant(&self) -> bool {
         let machines = self
@@ -165,7 +172,8 @@ impl LoadModel {
                 .all(|machine| machine.foreign_shape.is_constant())
     }
 
-    /// Multiplies the traffic of one namespace or of all by `factor` from here on.
+    /// Multiplies the traffic of `namespace`, or of all namespaces if it is `None`, by `factor`.
+    /// Topics added with [`add_topic`](Self::add_topic) are not affected.
     pub fn multiply(&mut self, namespace: Option<&Namespace>, factor: f64) {
         match namespace {
             None => self.factor *= factor,
@@ -173,8 +181,8 @@ impl LoadModel {
         }
     }
 
-    /// Adds a topic from here on. Its traffic belongs to the bundle with its key, also after
-    /// splits: a topic cannot be divided.
+    /// Adds a topic with constant traffic. Its traffic belongs to the bundle with its key, also
+    /// after splits: a topic cannot be divided.
     pub fn add_topic(&mut self, namespace: Namespace, topic: &str, traffic: Traffic) {
         let key = key_of(topic);
         self.topics.push(Topic {

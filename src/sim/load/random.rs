@@ -4,14 +4,13 @@ use crate::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use crate::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource};
 use crate::sim::rng::Rng;
 
-/// How many bundles each namespace has.
+/// The number of bundles in each generated namespace.
 const BUNDLES_PER_NAMESPACE: u32 = 1024;
 
-/// The size of a message.
 const BYTES_PER_MESSAGE: f64 = 1000.0;
 
-/// The load of a broker that uses each of its resources to the same percentage. Each bundle comes
-/// with its messages per second, half of them in and half out.
+/// Returns the load report of a broker whose CPU, direct memory and bandwidth are all `percent`
+/// used. `bundles` gives each bundle's messages per second, half of them in and half out.
 pub(in crate::sim) fn broker_load(
     percent: f64,
     bundles: impl IntoIterator<Item = (BundleId, f64)>,
@@ -39,23 +38,23 @@ pub(in crate::sim) fn broker_load(
     load
 }
 
-/// The random load of a whole cluster.
+/// The parameters for generating random load reports of a whole cluster.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct RandomLoad {
-    /// How many brokers.
+    /// The number of brokers in the cluster.
     pub brokers: u32,
-    /// How many bundles, spread evenly over the brokers.
+    /// The total number of bundles, which are divided evenly among the brokers.
     pub bundles: u32,
-    /// The difference between the coldest and the hottest broker, in points, at most 100. The
-    /// scores are spread evenly around 50.
+    /// The difference in resource usage between the most and the least loaded broker, in percentage
+    /// points; it should be at most 100. The brokers' usages are spaced evenly around 50 %.
     pub spread_points: f64,
     /// The seed of the random generator. The same seed gives the same cluster.
     pub seed: u64,
 }
 
 impl RandomLoad {
-    /// Draws the load. Each bundle has between zero and twice the average of its broker, and a
-    /// message has a thousand bytes.
+    /// Generates the load reports. Each bundle has between zero and twice the average traffic of
+    /// its broker's bundles, and each message has 1,000 bytes.
     #[must_use]
     pub fn load(&self) -> ClusterLoad {
         let mut rng = Rng::new(self.seed);
@@ -93,7 +92,8 @@ impl RandomLoad {
     }
 }
 
-/// The bundles of one namespace after the other.
+/// A generator of distinct bundle IDs, which starts a new namespace after every
+/// [`BUNDLES_PER_NAMESPACE`] bundles.
 #[derive(Debug, Default)]
 struct Namespaces {
     current: Option<Namespace>,

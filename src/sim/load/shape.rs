@@ -6,30 +6,30 @@ use std::time::Duration;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// The shortest period.
+/// The minimum period of [`Spikes`] and [`Wander`]. Shorter periods are raised to this one.
 const SHORTEST: Duration = Duration::from_secs(1);
 
-/// How load changes over time: the described load is multiplied by each part that is set. Without
-/// any part it stays the same.
+/// How a synthetic load varies over time. Each pattern that is set multiplies the base load by a
+/// factor. Without any pattern, the load is constant.
 ///
 /// The factors depend on the time since the scenario began, which is midnight, and on the seed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Shape {
-    /// A daily cycle.
+    /// A cycle of high and low load that repeats every 24 hours.
     pub daily: Option<Daily>,
-    /// One slow change.
+    /// A linear change of the load to a new, permanent level.
     pub ramp: Option<Ramp>,
-    /// Short bursts.
+    /// Short, recurring bursts of load.
     pub spikes: Option<Spikes>,
-    /// Random ups and downs.
+    /// A smooth random fluctuation of the load.
     pub wander: Option<Wander>,
-    /// How often, in percent, all bundles of a namespace share a random draw. With 100 their load
-    /// rises and falls together. Default: 0.
+    /// The percentage of the periods of `spikes` and `wander` in which all bundles of a namespace
+    /// use the same random number. With 100, their load rises and falls together. Default: 0.
     pub together_percent: f64,
 }
 
-/// A daily cycle. The described load is the highest of the day.
+/// A sinusoidal cycle of load that repeats every 24 hours. The configured load is the daily peak.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Daily {
@@ -40,42 +40,43 @@ pub struct Daily {
     pub peak_at: Duration,
 }
 
-/// One slow change that stays.
+/// A linear change of load between two times, after which the load stays at its new level.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ramp {
-    /// When the ramp begins.
+    /// When the ramp begins, since the start of the scenario.
     #[serde(with = "humantime_serde")]
     pub from: Duration,
-    /// When the ramp ends.
+    /// When the ramp ends, since the start of the scenario.
     #[serde(with = "humantime_serde")]
     pub to: Duration,
     /// The factor by which the load is multiplied at the end of the ramp.
     pub factor: f64,
 }
 
-/// Short bursts, one in each period, at a random time of it.
+/// Short bursts of load, one at a random time within each period.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Spikes {
-    /// The period.
+    /// The length of the period in which one burst occurs. Less than a second counts as a second.
     #[serde(with = "humantime_serde")]
     pub every: Duration,
     /// How long each burst lasts.
     #[serde(with = "humantime_serde")]
     pub lasting: Duration,
-    /// The factor during a burst.
+    /// The factor by which the load is multiplied during a burst.
     pub factor: f64,
 }
 
-/// Random ups and downs.
+/// A smooth random fluctuation of load around its configured value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[doc(alias = "RandomWalk")]
 pub struct Wander {
-    /// The largest deviation up and down, in percent.
+    /// The largest deviation in either direction, in percent of the configured load.
     pub percent: f64,
-    /// The time after which the load no longer depends on its value before.
+    /// The interval at which a new, independent load level is drawn. The load moves smoothly from
+    /// one level to the next. Less than a second counts as a second.
     #[serde(with = "humantime_serde")]
     pub every: Duration,
 }
@@ -89,7 +90,8 @@ impl Default for Daily {
     }
 }
 
-/// The random streams to choose from: that of one bundle, and the shared one of its group.
+/// The IDs of two random number streams: `one` belongs to a single bundle or machine, and `all` is
+/// shared by those whose load may vary together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Streams {
     pub(super) one: u64,
@@ -97,7 +99,7 @@ pub(super) struct Streams {
 }
 
 impl Shape {
-    /// Whether the load never changes.
+    /// Returns whether no pattern is set, so that the load does not vary over time.
     #[must_use]
     pub const fn is_constant(&self) -> bool {
         self.daily.is_none()
@@ -106,7 +108,7 @@ impl Shape {
             && self.wander.is_none()
     }
 
-    /// The factor of the load at a moment.
+    /// Returns the factor by which the base load is multiplied at time `at`. It is never negative.
     pub(super) fn factor(&self, at: Duration, rng: KeyedRng, streams: Streams) -> f64 {
         let mut factor = 1.0;
         if let Some(daily) = &self.daily {
@@ -137,7 +139,8 @@ impl Shape {
         factor.max(0.0)
     }
 
-    /// Draws a number for one period. It is the common one of the group as often as configured.
+    /// Draws a number in `[0, 1)` for one period. Uses the shared stream in `together_percent` of
+    /// the periods, and the individual stream otherwise.
     fn draw(&self, purpose: &str, rng: KeyedRng, streams: Streams, period: u64) -> f64 {
         let together = self.together_percent > 0.0
             && rng.unit("together", streams.all, period) * 100.0 < self.together_percent;
@@ -168,7 +171,8 @@ impl Ramp {
     }
 }
 
-/// The index of the period that contains a time, and the seconds since its start.
+/// Divides time into periods of length `every`. Returns the index of the period that contains `at`,
+/// and the seconds from the start of that period to `at`.
 fn period_and_offset(at: Duration, every: Duration) -> (u64, f64) {
     let every = every.max(SHORTEST);
     let period = at.as_nanos() / every.as_nanos();
@@ -222,8 +226,8 @@ mod tests {
         );
     }
 
-    /// One spike of three minutes in each hour, for each bundle at its own time unless they go
-    /// together.
+    /// Checks that each hour has one spike of three minutes, and that two bundles have theirs at
+    /// different times unless `together_percent` correlates them.
     #[test]
     fn spikes_occur_once_per_period_and_can_be_correlated() {
         let spikes = Spikes {

@@ -1,4 +1,5 @@
-//! A cluster that is described instead of reported.
+//! Synthetic clusters, whose load comes from a description of brokers and namespaces instead of
+//! from recorded reports.
 
 use super::demand::{Demand, Demands};
 use super::machine::{Line, Machine};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Bytes a second in a gigabit a second.
+/// One gigabit per second, in bytes per second.
 const GIGABIT: f64 = 125e6;
 
 /// The description of a synthetic cluster.
@@ -24,28 +25,28 @@ pub struct SyntheticCluster {
     pub namespaces: Vec<SyntheticNamespace>,
 }
 
-/// One broker, or many equal ones.
+/// The description of one broker of a synthetic cluster, or of `count` identical brokers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticBroker {
     /// The broker's name. `{n}` in it is replaced by the number of each broker, from 1.
     pub name: String,
-    /// How many brokers there are. Default: 1.
+    /// The number of identical brokers to create from this description. Default: 1.
     #[serde(default = "one")]
     pub count: u32,
-    /// How many cores each has.
+    /// The number of CPU cores of each broker.
     pub cores: u32,
     /// The capacity of the broker's network each way, in gigabits per second. Default: not
     /// measured.
     pub network_gigabits: Option<f64>,
-    /// Other programs on the broker's machine. Default: none.
+    /// The CPU load of other programs on the broker's machine. Default: none.
     pub foreign: Option<OtherPrograms>,
-    /// Whether an event starts the broker later. Default: it runs from the beginning.
+    /// Whether the broker is down until an event starts it. Default: it runs from the beginning.
     #[serde(default)]
     pub absent: bool,
 }
 
-/// Other programs on a broker's machine.
+/// The CPU load of other programs on a broker's machine, which adds to the broker's reported usage.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OtherPrograms {
@@ -56,37 +57,41 @@ pub struct OtherPrograms {
     pub load: Shape,
 }
 
-/// One namespace, or many equal ones. Its bundles are assigned to the brokers in turn.
+/// The description of one namespace of a synthetic cluster, or of `count` identical namespaces. Its
+/// bundles are assigned to the brokers in turn.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticNamespace {
     /// The namespace's name. `{n}` in it is replaced by the number of each namespace, from 1.
     pub name: String,
-    /// How many namespaces there are. Default: 1.
+    /// The number of identical namespaces to create from this description. Default: 1.
     #[serde(default = "one")]
     pub count: u32,
-    /// How many bundles each has.
+    /// The number of bundles in each namespace.
     pub bundles: u32,
     /// How many topics the namespace's bundles have together. Default: 0.
     #[serde(default)]
     pub topics: u64,
     /// The messages per second of all the namespace's bundles, in and out together.
     pub messages_per_second: f64,
-    /// The size of a message.
+    /// The size of each message, in bytes.
     pub bytes_per_message: f64,
-    /// How many messages per second use one core.
+    /// The number of the namespace's messages per second that fully use one CPU core. It must be
+    /// greater than 0.
     pub messages_per_core: f64,
-    /// The exponent of the Pareto distribution that the loads of its bundles follow. With 1.16 a
-    /// fifth of the bundles has four fifths of the load; a higher exponent is more even. Default:
-    /// all bundles have the same load.
+    /// The exponent of the Pareto distribution from which the loads of the namespace's bundles are
+    /// drawn. With 1.16 a fifth of the bundles has four fifths of the load; a higher exponent is
+    /// more even. Default: all bundles have the same load.
     pub tail: Option<f64>,
     /// How the namespace's load changes over time. Default: it stays the same.
     #[serde(default)]
     pub load: Shape,
-    /// The brokers to which the namespace's bundles are assigned. Default: all.
+    /// The brokers that own the namespace's bundles at the start. This does not restrict later
+    /// moves. Default: all.
     #[serde(default)]
     pub on: BTreeSet<BrokerId>,
-    /// Whether an event creates the namespace later. Default: it exists from the beginning.
+    /// Whether the namespace is missing until an event creates it. Default: it exists from the
+    /// beginning.
     #[serde(default)]
     pub absent: bool,
 }
@@ -99,8 +104,8 @@ const fn one() -> u32 {
 }
 
 impl SyntheticCluster {
-    /// The load model, the owners at the beginning, and the bundles of namespaces that events
-    /// create.
+    /// Validates the description, and returns its load model, the initial bundles of each running
+    /// broker, and the bundles of the namespaces that events create later.
     pub(in crate::sim) fn model(&self) -> Result<(LoadModel, Owners, BTreeSet<BundleId>), Error> {
         self.check_size()?;
         let mut owners = Owners::new();
@@ -161,7 +166,8 @@ impl SyntheticCluster {
     }
 }
 
-/// Numbered names, padded so that they sort numerically.
+/// Returns `count` names, with `{n}` in `name` replaced by the numbers from 1. The numbers are
+/// padded with zeros, so that the names sort numerically.
 fn names(name: &str, count: u32) -> impl Iterator<Item = String> + '_ {
     let width = count.to_string().len();
     (1..=count).map(move |number| name.replace("{n}", &format!("{number:0width$}")))
@@ -196,7 +202,8 @@ impl SyntheticBroker {
 }
 
 impl SyntheticNamespace {
-    /// Checks it against the machines of the cluster.
+    /// Checks that every broker in `on` is in `machines`, and that `messages_per_core` and `tail`
+    /// are positive.
     fn check(&self, machines: &BTreeMap<BrokerId, Machine>) -> Result<(), Error> {
         let namespace = || self.name.clone();
         if let Some(broker) = self.on.iter().find(|on| !machines.contains_key(*on)) {
@@ -230,7 +237,8 @@ impl SyntheticNamespace {
         }
     }
 
-    /// The load of each bundle, if all have the same.
+    /// Returns the load of an average bundle of the namespace. `group` is the namespace's index in
+    /// the load model.
     fn demand(&self, group: usize) -> Demand {
         let messages = self.messages_per_second / f64::from(self.bundles);
         let short_term = super::symmetric(messages, self.bytes_per_message);

@@ -1,4 +1,5 @@
-//! The brokers and bundles of a model over time: one moment for each recorded report.
+//! Builds a load model from recorded reports, and finds the brokers and bundles that it has at a
+//! given time.
 
 use super::demand::Demands;
 use super::machine::Machine;
@@ -9,14 +10,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 impl LoadModel {
-    /// A model that always returns `reports` for the ownership in them.
+    /// Creates a model with constant load from one set of reports. The model reproduces `reports`
+    /// while bundles stay with their reported owners, and predicts the usage if they move.
     #[must_use]
     pub fn from_reports(reports: &ClusterLoad) -> Self {
         Self::recorded([(Duration::ZERO, reports)])
     }
 
-    /// A model that returns each of several reports from its moment on, until the next one. The
-    /// first report also holds before its moment.
+    /// Creates a model that replays a series of reports, each given with its time since the start.
+    /// A report applies until the next one, and the first also applies before its time.
     #[must_use]
     pub fn recorded<'a>(history: impl IntoIterator<Item = (Duration, &'a ClusterLoad)>) -> Self {
         let history = Vec::from_iter(history);
@@ -36,19 +38,21 @@ impl LoadModel {
         model
     }
 
-    /// All brokers of the model, by name.
+    /// Returns every broker that the model has at any time, sorted by name.
     pub fn brokers(&self) -> impl Iterator<Item = &BrokerId> {
         self.brokers.iter()
     }
 
-    /// The bundles of all recorded reports. A bundle comes once for each report that has it.
+    /// Returns the bundles of all recorded reports. A bundle occurs once for each report that lists
+    /// it.
     #[doc(hidden)]
     pub fn recorded_bundles(&self) -> impl Iterator<Item = &BundleId> {
         let owners = self.moments.iter().map(|moment| &moment.owners);
         owners.flat_map(BTreeMap::values).flatten()
     }
 
-    /// The recorded bundles of each broker at two times, if different reports hold at these.
+    /// Returns the recorded bundles of each broker at the times `earlier` and `later`, or `None` if
+    /// the same report applies at both.
     pub(in crate::sim) fn recorded_change(
         &self,
         earlier: Duration,
@@ -59,7 +63,7 @@ impl LoadModel {
         (before.from != after.from).then_some([&before.owners, &after.owners])
     }
 
-    /// Whether the model has this broker.
+    /// Returns whether the model has this broker at any time.
     #[must_use]
     pub fn has(&self, broker: &BrokerId) -> bool {
         self.brokers.contains(broker)

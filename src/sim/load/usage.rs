@@ -1,4 +1,5 @@
-//! What bundles and brokers use at a given time, under any ownership.
+//! Computes the load of bundles and the resource usage of brokers at a given time, under any
+//! ownership.
 
 use super::demand::{Demand, ServedLoad};
 use super::model::{LoadModel, Moment};
@@ -10,15 +11,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 impl LoadModel {
-    /// The load of one bundle at a moment. A part of a split bundle has the load of its share of
-    /// the keys.
+    /// Returns the load of a bundle at time `at` since the start of the scenario. The child of a
+    /// split bundle gets its parent's load in proportion to its share of the keys.
     #[must_use]
     pub fn bundle(&self, bundle: &BundleId, at: Duration) -> BundleLoad {
         self.served(bundle, at).load
     }
 
-    /// What a broker uses at a moment, if it serves these bundles; `None` if the model has no such
-    /// broker. The loads of the bundles are not listed.
+    /// Returns a broker's resource usage and total traffic at time `at`, if it serves `bundles`, or
+    /// `None` if the model has no such broker at that time. Unlike [`report`](Self::report), this
+    /// does not list the bundles.
     #[must_use]
     pub fn broker<'a>(
         &self,
@@ -29,7 +31,9 @@ impl LoadModel {
         self.report_under(broker, bundles.map(|bundle| self.served(bundle, at)), at)
     }
 
-    /// As [`broker`](Self::broker), with the load of each bundle.
+    /// Returns a broker's full load report at time `at`, if it serves `bundles`: its resource
+    /// usage, its traffic and the load of each bundle. Returns `None` if the model has no such
+    /// broker at that time.
     #[must_use]
     pub fn report<'a>(
         &self,
@@ -48,8 +52,9 @@ impl LoadModel {
         Some(load)
     }
 
-    /// What a broker measures under a demand. It cannot use more CPU than it has, so it handles
-    /// only a part of each bundle's traffic.
+    /// Caps the CPU usage in `load` at its limit, and scales traffic and bandwidth down in
+    /// proportion, as a saturated broker would measure them. Changes nothing unless
+    /// `enforces_cpu_limit` is set.
     pub(in crate::sim) fn throttle(&self, mut load: BrokerLoad) -> BrokerLoad {
         if self.enforces_cpu_limit
             && let Some(cpu) = &mut load.cpu
@@ -69,7 +74,8 @@ impl LoadModel {
         load
     }
 
-    /// The load of the brokers for which `is_alive` holds, under the ownership in `table`.
+    /// Returns the load reports at time `at` of the brokers for which `is_alive` holds, under the
+    /// ownership in `table`.
     #[must_use]
     pub fn at(
         &self,
@@ -98,7 +104,8 @@ impl LoadModel {
         brokers.collect()
     }
 
-    /// What a broker uses under this load.
+    /// Returns a broker's resource usage under the sum of the loads in `served`, or `None` if the
+    /// model has no such broker at time `at`.
     fn report_under(
         &self,
         broker: &BrokerId,
@@ -149,7 +156,8 @@ impl LoadModel {
         demand.times(shaped * factor * self.factor)
     }
 
-    /// The cost of a message in a bundle: that of the bundles from which it was split.
+    /// Returns the CPU work per message in `bundle`, taken from the first bundle of `moment` that
+    /// overlaps it, or 1 if none does.
     fn work_of(&self, moment: &Moment, bundle: &BundleId) -> f64 {
         let mut parts = moment.demands.overlapping(bundle);
         parts
@@ -158,7 +166,7 @@ impl LoadModel {
     }
 }
 
-/// The broker that serves a bundle.
+/// Returns the broker that owns or is splitting the row's bundle, or `None` in any other state.
 fn server(row: &Row) -> Option<&BrokerId> {
     match &row.record {
         Record::Owned { owner: holder }
@@ -192,7 +200,8 @@ mod tests {
         }
     }
 
-    /// The first bundle is on the busy broker, the second on this one.
+    /// Builds a table of two bundles, the first owned by the broker `busy` and the other by
+    /// `second`.
     fn table(second: &str) -> Table {
         let owners = [
             ("0x00000000_0x80000000", "busy"),
@@ -213,7 +222,8 @@ mod tests {
         Table::from_snapshot(Position::new(2), facts, rows).unwrap()
     }
 
-    /// A busy broker with two bundles of 300 and 100 messages, and an idle one that uses a tenth.
+    /// Returns the reports of a busy broker, whose two bundles have 300 and 100 messages per
+    /// second, and of an idle broker that uses a tenth of its CPU.
     fn reports() -> ClusterLoad {
         let load = |messages| {
             Some(BundleLoad {

@@ -7,30 +7,32 @@ use std::time::Duration;
 /// The history of a run, round by round.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct History {
-    /// All brokers of the scenario, by name.
+    /// All brokers of the scenario, sorted by name.
     pub brokers: Vec<BrokerId>,
-    /// The beginning of each round.
+    /// The brokers' scores and the cost of each round, in order.
     pub moments: Vec<Moment>,
-    /// All moves, in order.
+    /// The completed moves that the strategy planned, in order. Bundles that change owner because
+    /// their broker leaves are not included.
     pub moves: Vec<Moved>,
-    /// The events, each with the round before which it happened.
+    /// A description of each event, with the number of the round before which it happened.
     pub events: Vec<(u32, String)>,
 }
 
-/// A cluster at the beginning of a round, and the cost of that round.
+/// The record of one balancing round: the brokers' scores before its moves, and its cost.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Moment {
-    /// The round, from 1.
+    /// The number of the round, counted from 1.
     pub round: u32,
-    /// The time since the scenario began.
+    /// When the round began, since the start of the scenario.
     pub at: Duration,
-    /// The score of each broker, in the order of their names; `None` if it is not alive.
+    /// The score of each broker, in the order of [`History::brokers`]. A score is `None` if the
+    /// broker is not alive, or its resource usage is unknown.
     pub standings: Vec<Option<BrokerScore>>,
-    /// The cost until the next round.
+    /// The unavailability, log entries and compactions from the start of this round to the next.
     pub cost: Cost,
 }
 
-/// The cost of one or more rounds.
+/// The cost of one or more balancing rounds, in unavailability, log entries and compactions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cost {
     /// For how long bundles were unavailable, added up over all bundles.
@@ -41,7 +43,7 @@ pub struct Cost {
     pub compactions: u64,
 }
 
-/// The score of one broker.
+/// How loaded one broker is in a round: its usage, and its number of bundles.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct BrokerScore {
     /// The use of the broker's fullest resource or metric, in percent.
@@ -50,30 +52,32 @@ pub struct BrokerScore {
     pub bundles: u32,
 }
 
-/// A move that was made.
+/// A completed move of a bundle from one broker to another.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Moved {
-    /// The round.
+    /// The number of the round in which the move completed, counted from 1.
     pub round: u32,
-    /// The bundle.
+    /// The bundle that moved.
     pub bundle: BundleId,
-    /// The owner before.
+    /// The bundle's owner before the move.
     pub from: BrokerId,
-    /// The owner after.
+    /// The bundle's owner after the move.
     pub to: BrokerId,
     /// The moved bundle's share of the cluster's traffic, from 0 to 1: the average of messages and
     /// bytes.
     pub share: f64,
-    /// The reason, as text.
+    /// The strategy's reason for the move, as text. It is empty if the plan gave no reason.
     pub because: String,
-    /// Whether the bundle returned to a broker that shed it shortly before.
+    /// Whether the move returned the bundle to a broker that had shed it within the scenario's
+    /// `undone_within`.
     pub is_back: bool,
-    /// Whether the moves of that round left the destination hotter than the source had been.
+    /// Whether the destination's score after all moves of the round was higher than the source's
+    /// score before them.
     pub is_wrong: bool,
 }
 
 impl History {
-    /// The cost of all rounds.
+    /// Returns the total cost of all rounds.
     #[must_use]
     pub fn cost(&self) -> Cost {
         self.moments.iter().map(|moment| moment.cost).sum()
@@ -93,7 +97,8 @@ impl History {
         })
     }
 
-    /// Keeps only the first rounds, to compare it with a shorter history.
+    /// Shortens the history to its first `rounds` rounds, with their moves and events, so that it
+    /// can be compared with a shorter one.
     pub fn truncate(&mut self, rounds: usize) {
         self.moments.truncate(rounds);
         let last = self.moments.last().map_or(0, |moment| moment.round);
@@ -101,8 +106,9 @@ impl History {
         self.events.retain(|(round, _)| *round <= last);
     }
 
-    /// Repeats the last round, without cost, until there are as many as in a longer history. This
-    /// is for a run that ended because its cluster had come to rest.
+    /// Pads the history to `rounds` rounds by repeating the last one, `interval` apart and without
+    /// cost. Use this to compare a run that ended early, because nothing changed any more, with a
+    /// longer run.
     pub fn extend_to(&mut self, rounds: usize, interval: Duration) {
         while let Some(last) = self.moments.last().filter(|_| self.moments.len() < rounds) {
             self.moments.push(Moment {

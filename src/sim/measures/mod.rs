@@ -8,21 +8,23 @@ pub use history::{BrokerScore, Cost, History, Moment, Moved};
 #[deprecated(note = "renamed to `BrokerScore`")]
 pub use BrokerScore as Standing;
 
-/// A cluster counts as even if its scores differ by this many points at most: the low threshold of
-/// the avg strategy.
+/// The largest difference between brokers' scores, in percentage points, at which a cluster counts
+/// as evenly loaded. It equals the default low threshold of the `avg` strategy.
 pub const EVEN_POINTS: f64 = 15.0;
 
-/// The best that any strategy could have done in a run.
+/// A bound on how evenly any strategy could have balanced each round of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Ideal {
-    /// For each round a spread that no assignment of its bundles beats, in points. It is a lower
-    /// bound that respects constraints and ignores the cost of moves.
+    /// For each round, a lower bound on the spread (the highest broker score minus the lowest) of
+    /// any assignment of bundles, in percentage points. The bound respects constraints and ignores
+    /// the cost of moves.
     pub spreads: Vec<f64>,
 }
 
 impl Ideal {
-    /// The value of a measure that follows from the spreads alone; `None` for the others.
+    /// Returns the ideal value of the measure `spread`, `spread_max`, `even` or `nearly_even`.
+    /// Returns `None` for any other measure, or if there are no rounds.
     #[must_use]
     pub fn of(&self, measure: &Measure) -> Option<f64> {
         let spreads = self.spreads.iter().copied();
@@ -35,7 +37,8 @@ impl Ideal {
         }
     }
 
-    /// By how many points the spread of a run was above the ideal, on average.
+    /// Returns by how many percentage points the [spread](Moment::spread) in `history` exceeded the
+    /// ideal, on average over the rounds. Returns `None` if no round can be compared.
     #[must_use]
     pub fn lost(&self, history: &History) -> Option<f64> {
         let rounds = history.moments.iter().zip(&self.spreads);
@@ -55,32 +58,34 @@ impl Ideal {
     }
 }
 
-/// A measure of a history.
+/// A statistic by which runs are compared, such as the number of moves. It is computed from a run's
+/// [`History`].
 #[derive(Clone, Copy, Debug)]
 pub struct Measure {
     /// The measure's name, the same in every release.
     pub name: &'static str,
     /// A short description of what is measured.
     pub title: &'static str,
-    /// The unit of the measure's values.
+    /// The unit of the measure's values, such as `"%"` or `"min"`. It is empty for counts.
     pub unit: &'static str,
-    /// Which of two values is better.
+    /// Whether lower or higher values of this measure are better.
     pub better: Better,
     /// Whether the measure also applies to a single round.
     pub is_of_rounds: bool,
     compute: fn(&History) -> Option<f64>,
 }
 
-/// Which of two values is better.
+/// Whether lower or higher values of a [`Measure`] are better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Better {
-    /// The lower one.
+    /// Lower values are better.
     Less,
-    /// The higher one.
+    /// Higher values are better.
     More,
 }
 
-/// The measures that every comparison has. [`Measure::all`] has one more.
+/// The measures by which strategies are compared by default. [`Measure::all`] also includes
+/// `peak_after`.
 pub const MEASURES: [Measure; 16] = [
     measure("spread", "spread, average", "points", |history| {
         mean(history.spreads())
@@ -146,7 +151,8 @@ pub const MEASURES: [Measure; 16] = [
     }),
 ];
 
-/// When the hottest broker first has at most 1.15 times the average.
+/// Measures the minutes from the start of a run until the highest broker score is first at most
+/// 1.15 times the average.
 const PEAK_AFTER: Measure =
     whole_run_measure("peak_after", "time until peak 1.15x", "min", |history| {
         let is_low = |moment: &&Moment| moment.peak().is_some_and(|peak| peak <= 1.15);
@@ -169,7 +175,7 @@ const fn measure(
     }
 }
 
-/// A measure that does not apply to a single round.
+/// Creates a measure that applies only to a whole run, and for which lower values are better.
 const fn whole_run_measure(
     name: &'static str,
     title: &'static str,
@@ -183,7 +189,7 @@ const fn whole_run_measure(
 }
 
 impl Measure {
-    /// All measures.
+    /// Returns all measures: those in [`MEASURES`], followed by `peak_after`.
     pub fn all() -> impl Iterator<Item = Self> {
         MEASURES.into_iter().chain([PEAK_AFTER])
     }
@@ -207,20 +213,23 @@ impl Moment {
         there.map(|standing| f64::from(standing.points))
     }
 
-    /// The difference between the hottest and the coldest broker, in points.
+    /// Returns the highest broker score minus the lowest, in percentage points, or `None` if no
+    /// broker has a score.
     #[must_use]
     pub fn spread(&self) -> Option<f64> {
         Some(self.points().reduce(f64::max)? - self.points().reduce(f64::min)?)
     }
 
-    /// Returns the standard deviation of the brokers' scores, in points; `None` without scores.
+    /// Returns the standard deviation of the brokers' scores, in percentage points, or `None` if no
+    /// broker has a score.
     #[must_use]
     pub fn deviation(&self) -> Option<f64> {
         let average = mean(self.points())?;
         mean(self.points().map(|points| (points - average).powi(2))).map(f64::sqrt)
     }
 
-    /// The hottest broker's score divided by the average.
+    /// Returns the highest broker score divided by the average score, or `None` if there are no
+    /// scores or their average is zero.
     #[must_use]
     pub fn peak(&self) -> Option<f64> {
         let average = mean(self.points()).filter(|average| *average > 0.0)?;
@@ -233,7 +242,7 @@ impl History {
         self.moments.iter().filter_map(Moment::spread)
     }
 
-    /// In how many rounds bundles moved, within a range of rounds.
+    /// Counts the rounds in `from..before` in which at least one bundle moved.
     fn sheddings(&self, from: u32, before: u32) -> usize {
         let moves = self.moves.iter().map(|moved| moved.round);
         let mut rounds: Vec<u32> = moves
@@ -243,7 +252,8 @@ impl History {
         rounds.len()
     }
 
-    /// The first even moment after the last event, and the moment of that event.
+    /// Returns the first evenly loaded round from the last event on, and the round of that event
+    /// (or the first round, without events). Returns `None` if the load does not become even.
     fn first_even(&self) -> Option<(&Moment, &Moment)> {
         let events = self.events.iter().map(|(round, _)| *round);
         let last = events.max().unwrap_or(0);
@@ -255,7 +265,7 @@ impl History {
     }
 }
 
-/// What percentage of the spreads is at most this many points.
+/// Returns the percentage of `spreads` that are at most `points`, or `None` if there are none.
 fn within(spreads: impl Iterator<Item = f64>, points: f64) -> Option<f64> {
     mean(spreads.map(|spread| f64::from(u8::from(spread <= points)) * 100.0))
 }
@@ -274,8 +284,8 @@ mod tests {
 
     const MINUTE: Duration = Duration::from_secs(60);
 
-    /// The history of one round a minute with these scores. Something moves in the rounds of
-    /// `sheddings`.
+    /// Builds a history with one round per minute and one move for each round number in
+    /// `sheddings`. A negative score stands for a broker that is down.
     fn history(scores: &[&[f32]], sheddings: &[u32]) -> History {
         let moments = (1..).zip(scores).map(|(round, scores)| Moment {
             round,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// A message, and when the broker got it.
+/// A simulated message: its size, and the time at which it arrived at the broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Message {
     pub(super) arrived_at: Tick,
@@ -19,14 +19,17 @@ pub(super) struct Message {
 pub(super) struct Consumer {
     pub(super) setup: Setup,
     pub(super) partitions: Vec<Partition>,
-    /// The queue that is read, if there are several partitions.
+    /// The queue that merges all partitions for the consumer to read. `None` if there is only one
+    /// partition, whose queue is read directly.
     merged_queue: Option<Queue<Message>>,
-    /// The partition that filled that queue first, last time.
+    /// The index of the partition that went first when `merged_queue` was last filled. It rotates,
+    /// for fairness.
     turn: usize,
     pub(super) is_busy: bool,
     pub(super) is_paused: bool,
     taken: u64,
-    /// The sum of all messages' times from the broker until they were taken.
+    /// The total latency of all consumed messages, each from its arrival at the broker until the
+    /// consumer took it.
     delay: Duration,
     items: usize,
     items_max: usize,
@@ -37,15 +40,16 @@ pub(super) struct Consumer {
 /// A partition: its queue at the consumer, and its messages at the broker.
 pub(super) struct Partition {
     queue: Queue<Message>,
-    /// The permits that the queue has granted and the network has not taken yet.
+    /// The flow-control permits that the queue has granted, but that have not been sent to the
+    /// broker yet.
     granted: Arc<AtomicUsize>,
-    /// The permits that the broker has.
+    /// The broker's unused flow-control permits, each of which lets it send one message.
     pub(super) permits: usize,
     /// The arrival times of the messages that the broker has not sent.
     pub(super) waiting: VecDeque<Tick>,
-    /// When the broker's connection is free again.
+    /// When the broker's connection finishes transmitting the messages sent so far.
     pub(super) free_at: Tick,
-    /// When the last message arrives at the consumer.
+    /// When the most recently sent message arrives at the consumer.
     pub(super) last_arrival: Tick,
 }
 
@@ -107,7 +111,7 @@ impl Consumer {
         self.fill_merged_queue();
     }
 
-    /// Moves messages from the partitions to the queue that is read, as far as it has room.
+    /// Moves messages from the partitions' queues to the merged queue, while that has room.
     fn fill_merged_queue(&mut self) {
         let Some(merged_queue) = &self.merged_queue else {
             return;
@@ -145,7 +149,8 @@ impl Consumer {
         true
     }
 
-    /// Takes the permits that the queues have granted, by partition.
+    /// Takes the flow-control permits that the queues have granted since the last call, as pairs of
+    /// partition index and number of permits.
     pub(super) fn take_grants(&self) -> Vec<(usize, usize)> {
         let partitions = self.partitions.iter().enumerate();
         let granted =

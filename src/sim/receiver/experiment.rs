@@ -11,11 +11,11 @@ use std::time::Duration;
 /// An event of a consumer, or of one of its partitions.
 #[derive(Debug)]
 enum Event {
-    /// The broker gets a message.
+    /// A producer's message arrives at the broker.
     Produced {
         partition: usize,
     },
-    /// The broker gets permits.
+    /// Flow-control permits arrive at the broker, each of which lets it send one message.
     Granted {
         partition: usize,
         permits: usize,
@@ -31,14 +31,14 @@ enum Event {
     Resumed,
 }
 
-/// The consumers and the scheduled events.
+/// A running simulation of receiver queues: the consumers, and their scheduled events.
 pub(super) struct Experiment {
     consumers: Vec<Consumer>,
     /// Events, each with the index of its consumer.
     queue: EventQueue<(usize, Event)>,
     time: Duration,
-    /// Each source of randomness has its own generator, so that two queues see the same random
-    /// input.
+    /// The random generator for the arrival times of messages. The network and the pauses have
+    /// their own, so that runs with different queue settings see the same input.
     production: Rng,
     network: Rng,
     pauses: Rng,
@@ -91,7 +91,7 @@ impl Experiment {
             .collect()
     }
 
-    /// Selects the value for the current half of the run.
+    /// Returns `first` during the first half of the experiment, and `second` afterwards.
     fn for_current_half<T>(&self, [first, second]: [T; 2]) -> T {
         if self.queue.now().since(Tick::ZERO) < self.time / 2 {
             first
@@ -142,7 +142,7 @@ impl Experiment {
             Event::Arrived { partition, message } => {
                 consumer.receive(partition, message);
                 if !consumer.is_busy && !consumer.is_paused {
-                    // It waits for this message, and has to wake up.
+                    // The consumer was waiting for a message, and needs time to wake up.
                     consumer.is_busy = true;
                     self.queue.schedule(setup.wake, (at, Event::Free));
                 }
@@ -178,7 +178,7 @@ impl Experiment {
                 return;
             };
             let arrived_at = match setup.rate_per_s {
-                // There is always one more.
+                // Without a rate, the broker has an unlimited backlog.
                 None => Some(now),
                 Some(_) => partition.waiting.pop_front(),
             };
@@ -197,7 +197,8 @@ impl Experiment {
         }
     }
 
-    /// Lets the consumer take a message, if it can.
+    /// Lets the consumer with index `at` take a message, unless it is busy, paused or has none, and
+    /// schedules the end of its work on that message.
     fn take(&mut self, at: usize, setup: &Setup) {
         let now = self.queue.now();
         let consumer = self.consumers.get_mut(at);

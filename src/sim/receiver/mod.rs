@@ -14,7 +14,8 @@ pub use setup::{Outcome, Setup};
 use crate::receive::MemoryLimit;
 use std::time::Duration;
 
-/// Runs consumers side by side for this time. They share the memory limit, if there is one.
+/// Simulates one consumer for each of `setups`, concurrently, for `time` of virtual time. Returns
+/// their results in the same order. The consumers share the memory limit, if there is one.
 #[must_use]
 pub fn run(
     setups: &[Setup],

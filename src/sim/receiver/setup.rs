@@ -1,25 +1,26 @@
-//! The input and the result of the experiment.
+//! The settings and the results of a simulation of receiver queues.
 
 use std::time::Duration;
 
-/// A consumer, its network and its broker.
+/// The settings of one simulated consumer, its network and its broker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Setup {
-    /// How many partitions the consumer reads. If there are several, each has a queue of its own,
-    /// and these fill the queue that is read.
+    /// How many partitions the consumer reads. If there are several, each has its own queue, and
+    /// these feed one merged queue that the consumer reads.
     pub parts: usize,
-    /// The messages per second of all partitions together; `None` if there are always more than it
-    /// takes.
+    /// The average number of messages produced per second, over all partitions. `None` gives the
+    /// broker an unlimited backlog.
     pub rate_per_s: Option<u32>,
-    /// The size of a message in the first half of the time, and in the second.
+    /// The size of a message in bytes, during the first and the second half of the experiment.
     pub message_bytes: [usize; 2],
-    /// How long the consumer works on a message, in the first half of the time and in the second.
+    /// How long the consumer works on a message, during the first and the second half of the
+    /// experiment.
     pub work: [Duration; 2],
-    /// The smallest and the largest size of each queue.
+    /// The minimum and the maximum capacity of each queue, in messages.
     pub size: (usize, usize),
-    /// The time from the consumer to the broker and back.
+    /// The network's round-trip time between the consumer and the broker, without jitter.
     pub round_trip: Duration,
-    /// How much longer each way may take.
+    /// The maximum random delay that is added to each one-way trip over the network.
     pub jitter: Duration,
     /// The maximum number of bytes per second from each partition.
     pub bytes_per_s: u64,
@@ -27,14 +28,14 @@ pub struct Setup {
     pub wake: Duration,
     /// The average time from the end of one pause of the consumer to the next pause.
     pub pause_every: Duration,
-    /// The longest pause.
+    /// The maximum duration of a pause, during which the consumer takes no messages.
     pub pause_max: Duration,
 }
 
 impl Default for Setup {
-    /// Messages of 128 bytes over a network of 5 ms and 10 Gbit/s. The consumer takes 5 µs for each
-    /// and 50 µs to wake up, and pauses for up to 30 ms twice a second. The queue may grow to a
-    /// million.
+    /// Returns a setup with messages of 128 bytes, and a network with a 5 ms round trip and 10
+    /// Gbit/s. The consumer takes 5 µs per message and 50 µs to wake up, and pauses for up to 30 ms
+    /// about twice a second. The queue may grow to a million messages.
     fn default() -> Self {
         Self {
             parts: 1,
@@ -52,21 +53,22 @@ impl Default for Setup {
     }
 }
 
-/// How a consumer and its queues did.
+/// The results of one simulated consumer: its throughput, latency, queue sizes and memory use.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
-    /// The size of the queue that is read, at the end.
+    /// The final capacity, in messages, of the queue that the consumer reads.
     pub size: usize,
-    /// The sizes of the partitions' queues at the end, if there are several.
+    /// The final capacity of each partition's queue, in messages. Empty if there is only one
+    /// partition.
     pub part_sizes: Vec<usize>,
-    /// How many messages were taken.
+    /// The total number of messages that the consumer took.
     pub taken: u64,
-    /// How many messages were taken a second.
+    /// The average number of messages that the consumer took per second.
     pub rate_per_s: f64,
-    /// The maximum number of messages in all of its queues at once.
+    /// The peak number of messages in all the consumer's queues together.
     pub items_max: usize,
-    /// The maximum number of bytes in all of its queues at once.
+    /// The peak number of bytes in all the consumer's queues together.
     pub bytes_max: usize,
-    /// The average time of a message from its arrival at the broker until it was taken.
+    /// The average latency of a message, from its arrival at the broker until the consumer took it.
     pub delay: Duration,
 }

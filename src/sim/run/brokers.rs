@@ -1,4 +1,5 @@
-//! What a scenario needs of the brokers that it runs on, and the load that they report.
+//! The interface through which a scenario controls its brokers, and the collection of their load
+//! reports.
 
 use super::loads::Loads;
 use crate::balance::{Failures, SplitOrder, Transfer, placement_for};
@@ -18,7 +19,8 @@ pub(super) trait Brokers {
     /// Why the scenario cannot continue.
     type Error: From<scenario::Error> + From<planner::Error>;
 
-    /// Starts the scenario's time, its log entries and its unavailability at zero.
+    /// Marks the end of the setup. The scenario's time, log entries and unavailability are counted
+    /// from this call.
     fn begin(&mut self);
 
     /// The time since the scenario began.
@@ -29,10 +31,10 @@ pub(super) trait Brokers {
         Tick::ZERO.after(self.now())
     }
 
-    /// The ownership table.
+    /// Returns the cluster's current ownership table.
     fn table(&self) -> &Table;
 
-    /// How many entries were written since the scenario began.
+    /// Returns how many log entries were written since the scenario began.
     fn entries(&self) -> u64;
 
     /// Whether a broker is a member of the cluster.
@@ -46,7 +48,7 @@ pub(super) trait Brokers {
         Failures::default()
     }
 
-    /// Called before the events of each round.
+    /// Tells the brokers the number of the round that begins, before its events are applied.
     fn begin_round(&mut self, round: u32) {
         let _ = round;
     }
@@ -54,16 +56,18 @@ pub(super) trait Brokers {
     /// Whether any running broker accepts commands.
     fn accept_commands(&self) -> bool;
 
-    /// For how long bundles were unavailable since the last call, added up over all bundles.
+    /// Returns for how long bundles were unavailable since the last call, summed over all bundles.
     fn take_unavailable(&mut self) -> Duration;
 
-    /// Advances to a time, unless it has passed.
+    /// Advances virtual time to `until` after the start of the scenario, unless that time has
+    /// passed.
     fn advance(&mut self, until: Duration) -> Result<(), Self::Error>;
 
     /// Advances time until every command has ended and no bundle is in flight.
     fn settle(&mut self) -> Result<(), Self::Error>;
 
-    /// Creates a namespace that is cut into bundles.
+    /// Creates a namespace that is divided into bundles at `cuts`, or has a single bundle if `cuts`
+    /// is `None`.
     fn create(&mut self, namespace: Namespace, cuts: Option<Cuts>);
 
     /// Gives a free bundle to a broker.
@@ -72,10 +76,11 @@ pub(super) trait Brokers {
     /// Takes a bundle from its owner and leaves it free.
     fn unload(&mut self, bundle: &BundleId);
 
-    /// Called before events happen, while every broker still reports.
+    /// Passes the current load reports to the placement, before a round's events can remove brokers
+    /// and their reports.
     fn before_events(&mut self, loads: &mut Loads);
 
-    /// Starts a broker; false if it runs already.
+    /// Starts a broker. Returns `false` if it was already running.
     fn start(&mut self, broker: &BrokerId) -> bool;
 
     /// Kills a broker.
@@ -87,23 +92,25 @@ pub(super) trait Brokers {
     /// Finds a broker for each of these free bundles.
     fn place(&mut self, bundles: BTreeSet<BundleId>, loads: &mut Loads) -> Result<(), Self::Error>;
 
-    /// Begins these moves, and waits until one or more of all moves have ended; returns those.
-    /// Does not wait if the scenario describes hooks.
+    /// Starts the moves in `due`, and waits until at least one move in flight has ended. Returns
+    /// the bundle and the result of each move that has ended. Does not wait if the scenario has
+    /// slow or faulty hooks.
     fn transfer(
         &mut self,
         due: Vec<Transfer>,
         loads: &mut Loads,
     ) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
 
-    /// Names the brokers in a crash loop, for brokers without a protocol that would know them.
+    /// Makes placement choose the given crash-looping brokers only as a last resort. Does nothing
+    /// by default, because brokers that run the real protocol detect crash loops themselves.
     fn use_last(&mut self, _unstable: BTreeSet<BrokerId>) {}
 
     /// Splits bundles, and returns the outcome of each split.
     fn split(&mut self, due: Vec<SplitOrder>) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
 }
 
-/// The placement of a channel with this strategy and the scenario's placement; `None` for random
-/// placement.
+/// Builds the placement that a real broker would use with `shedder` and the scenario's placement
+/// setting. `None` means that bundles are placed at random.
 pub(super) fn placement(
     scenario: &Scenario,
     shedder: &dyn Shedder,
@@ -114,7 +121,7 @@ pub(super) fn placement(
 }
 
 impl Loads {
-    /// The load as the leader knows it.
+    /// Returns the newest load report that the leader has of each live broker.
     pub(super) fn known(&mut self, brokers: &impl Brokers) -> ClusterLoad {
         let model = &self.model;
         let mut known = self.reporter.known(brokers.now(), || {
@@ -125,15 +132,16 @@ impl Loads {
         known
     }
 
-    /// Sends the reports that are due. Those that became due during a wait describe the load at its
-    /// end.
+    /// Sends the load reports that are due. A report that is overdue describes the current load,
+    /// and not the load at its due time.
     pub(super) fn report(&mut self, brokers: &impl Brokers) {
         let model = &self.model;
         self.reporter
             .send(brokers.now(), |broker| load(model, brokers, broker));
     }
 
-    /// Advances time while brokers report.
+    /// Advances virtual time to `until` after the start of the scenario, and sends load reports as
+    /// they become due.
     pub(super) fn pass<B: Brokers>(
         &mut self,
         brokers: &mut B,
@@ -148,7 +156,8 @@ impl Loads {
     }
 }
 
-/// What a broker would report now; `None` if it is not alive.
+/// Returns a broker's current load before measurement noise, or `None` if the broker is not alive
+/// or not in the model.
 fn load(model: &LoadModel, brokers: &impl Brokers, broker: &BrokerId) -> Option<BrokerLoad> {
     let alive = brokers.is_alive(broker).then_some(broker)?;
     let demand = model.report(alive, brokers.served_by(alive), brokers.now())?;

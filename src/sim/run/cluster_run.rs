@@ -1,4 +1,4 @@
-//! A run on the whole simulated cluster.
+//! Runs a scenario on a simulated cluster whose brokers use the real protocol and log.
 
 use super::real_brokers::{Error, RealBrokers};
 use super::results::{Ending, Round};
@@ -33,7 +33,7 @@ impl ClusterRun {
         Ok(Self { rounds })
     }
 
-    /// Runs one round; `None` after the last one.
+    /// Runs the next balancing round and returns its results, or `None` if the scenario has ended.
     ///
     /// # Errors
     ///
@@ -48,7 +48,7 @@ impl ClusterRun {
         }))
     }
 
-    /// The maximum number of rounds.
+    /// Returns the scenario's maximum number of rounds. The run may end earlier.
     #[must_use]
     pub fn rounds_max(&self) -> u32 {
         self.rounds.rounds_max()

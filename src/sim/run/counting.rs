@@ -1,19 +1,22 @@
-//! Whether a strategy is still counting the rounds that an imbalance has to last.
+//! Detects whether a strategy is still waiting for an imbalance to last enough rounds, so that a
+//! run does not end just before the strategy would act.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::split::{NoSplitReason, SplitPlan};
 use crate::planner::{Plan, StopReason};
 use std::collections::BTreeSet;
 
-/// The counts of the shedder and the splitter since the cluster last changed.
+/// Tracks the brokers and bundles for which the shedder or the splitter is counting rounds above a
+/// threshold before it acts. It is reset whenever the cluster changes.
 #[derive(Debug, Default)]
 pub(super) struct Counting {
     brokers: Counts<BrokerId>,
     bundles: Counts<BundleId>,
 }
 
-/// A count that ends without a move starts again and would end the same way, so only the first
-/// count of each broker or bundle matters.
+/// The brokers or bundles whose count of rounds above a threshold is running, or has ended without
+/// a move or split. Under the same load, a second count would end the same way, so only the first
+/// one matters.
 #[derive(Debug)]
 struct Counts<K> {
     running: BTreeSet<K>,

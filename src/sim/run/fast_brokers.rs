@@ -1,4 +1,5 @@
-//! Brokers without protocol, network or log: they write their table themselves.
+//! Lightweight brokers for fast runs. They have no protocol, network or log, and apply their
+//! changes directly to one ownership table.
 
 use super::brokers::{Brokers, placement};
 use super::fast_table::FastTable;
@@ -13,27 +14,30 @@ use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The brokers of a [`FastRun`](super::FastRun).
+/// The lightweight brokers of a [`FastRun`](super::FastRun), which change the ownership table
+/// directly, without protocol, network or log.
 #[derive(Debug)]
 pub(super) struct FastBrokers {
     table: FastTable,
     /// Chooses a broker for bundles without a destination.
     placement: Constrained,
-    /// Whether that is the default placement of a safe strategy, which needs the report of a
-    /// closing broker to find its successor.
+    /// Whether the scenario sets no placement and the strategy is in safe mode. The placement then
+    /// needs the load report of a closing broker to find its successor.
     finds_successors: bool,
-    /// The brokers that placement uses last.
+    /// The brokers in a crash loop, which placement chooses only as a last resort.
     unstable: BTreeSet<BrokerId>,
     rng: Rng,
     now: Duration,
-    /// About how long a handover takes.
+    /// The average duration of a handover. Each one takes between 0.5 and 1.5 times as long.
     hand_over: Duration,
-    /// Whether a planned handover runs its second half first, while the owner still serves.
+    /// Whether the next owner prepares while the current one still serves, which halves the
+    /// unavailability of a planned handover.
     prepares: bool,
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     unavailable: Duration,
-    /// The moves that have begun, by when they end, with their destinations.
+    /// The destination of each move in flight, keyed by the move's end time and its bundle. `None`
+    /// if placement found no destination.
     moving: BTreeMap<(Duration, BundleId), Option<BrokerId>>,
 }
 
@@ -93,7 +97,9 @@ impl FastBrokers {
         ranks.find_map(|candidates| self.placement.place(bundle, &candidates))
     }
 
-    /// Places as many at a time as the leader would. `pause` gives the time without an owner.
+    /// Assigns `bundles` to the brokers that placement chooses, in batches as large as a real
+    /// leader's. `pause` maps the duration of a handover to the time for which its bundle is
+    /// unavailable.
     fn place_all(
         &mut self,
         bundles: BTreeSet<BundleId>,
@@ -120,7 +126,8 @@ impl FastBrokers {
         Ok(())
     }
 
-    /// Offers a bundle to its next owner. Returns for how long the handover leaves it unserved.
+    /// Counts the log entry that offers a bundle to its next owner. Returns for how long a handover
+    /// of duration `takes` leaves the bundle unserved.
     fn prepare(&mut self, takes: Duration) -> Duration {
         self.table.count_offer();
         if self.prepares { takes / 2 } else { takes }
@@ -206,7 +213,8 @@ impl Brokers for FastBrokers {
         starts
     }
 
-    /// The leader gives the bundles to others once the session is over and it may take over.
+    /// Removes a broker, advances time until its session would have expired, and reassigns its
+    /// bundles.
     fn crash(&mut self, broker: &BrokerId, loads: &mut Loads) -> Result<(), Error> {
         let config = Config::default();
         let orphans = self.table.leave(broker);

@@ -1,4 +1,5 @@
-//! A run on a table alone: a day of a thousand brokers takes minutes.
+//! Runs a scenario on the ownership table alone, without protocol or log. Simulating a day of a
+//! thousand brokers takes minutes.
 
 use super::fast_brokers::FastBrokers;
 use super::real_brokers::{self, RealBrokers};
@@ -12,10 +13,10 @@ use std::sync::Arc;
 
 /// A lightweight run of a scenario, to compare many strategies.
 ///
-/// The leader's loop, the table and its rules are the real ones. The brokers have no protocol,
-/// network or log, as in a [`ClusterRun`](super::ClusterRun): a bundle that moves takes its time to
-/// be handed over, and nothing goes wrong on the way. A scenario that
-/// [describes hooks](Scenario::add_hooks) needs the protocol, and runs on the whole cluster.
+/// The leader's balancing loop, the table and its rules are the real ones. Unlike in a
+/// [`ClusterRun`](super::ClusterRun), the brokers have no protocol, network or log: a handover
+/// takes time, but never fails. A scenario with [slow or faulty hooks](Scenario::add_hooks) needs
+/// the protocol, so it runs on a full simulated cluster instead.
 #[derive(Debug)]
 pub struct FastRun {
     rounds: Rounds,
@@ -27,7 +28,7 @@ enum Rounds {
     Real(Box<RoundLoop<RealBrokers>>),
 }
 
-/// Evaluates an expression with the loop of either kind.
+/// Evaluates `$body` with `$name` bound to the [`RoundLoop`] in either variant of [`Rounds`].
 macro_rules! either {
     ($rounds:expr, $name:ident => $body:expr) => {
         match $rounds {
@@ -50,7 +51,8 @@ impl From<real_brokers::Error> for Error {
 }
 
 impl FastRun {
-    /// Gives every bundle to its owner; no round has run yet.
+    /// Starts a run of `scenario` with the strategy that `shedder` configures, and assigns every
+    /// bundle to its initial owner. Call [`next_round`](Self::next_round) to run the rounds.
     ///
     /// # Errors
     ///
@@ -84,7 +86,8 @@ impl FastRun {
         self
     }
 
-    /// The ideal of the rounds so far; empty unless it is [measured](Self::measuring_ideal).
+    /// Returns the bound on the best possible balance in each round so far. It is empty unless
+    /// [`measuring_ideal`](Self::measuring_ideal) was called.
     #[must_use]
     pub fn ideal(&self) -> Ideal {
         let spreads = either!(&self.rounds, rounds => &rounds.ideal);
@@ -93,22 +96,24 @@ impl FastRun {
         }
     }
 
-    /// Runs one round; `false` after the last one.
+    /// Runs the next balancing round. Returns `false`, without running one, if the scenario has
+    /// ended.
     ///
     /// # Errors
     ///
-    /// [`Error`] if an event holds a setting that is out of range.
+    /// [`Error`] if an event has a setting that is out of range, or if the simulated cluster of a
+    /// scenario with hooks fails.
     pub fn next_round(&mut self) -> Result<bool, Error> {
         Ok(either!(&mut self.rounds, rounds => rounds.next_round()?.is_some()))
     }
 
-    /// Lets another strategy decide from the next round on.
+    /// Replaces the balancing strategy from the next round on.
     #[doc(hidden)]
     pub fn decide_by(&mut self, shedder: Box<dyn Shedder>) {
         either!(&mut self.rounds, rounds => rounds.leader.balancer.decide_by(shedder));
     }
 
-    /// The maximum number of rounds.
+    /// Returns the scenario's maximum number of rounds. The run may end earlier.
     #[must_use]
     pub const fn rounds_max(&self) -> u32 {
         either!(&self.rounds, rounds => rounds.rounds_max())

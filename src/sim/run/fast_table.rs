@@ -6,7 +6,8 @@ use crate::state::{Body, Change, Entry, Record, Row};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The real table, and the brokers that write to it.
+/// The ownership table and the members of a fast run. Entries are applied to the table directly,
+/// without a log.
 #[derive(Debug, Default)]
 pub(super) struct FastTable {
     table: Table,
@@ -23,12 +24,13 @@ impl FastTable {
         &self.table
     }
 
-    /// How many entries were written, those about members included.
+    /// Returns how many entries a log would have received since the last reset, including
+    /// membership records.
     pub(super) const fn entries(&self) -> u64 {
         self.entries
     }
 
-    /// Counts the entries from zero again.
+    /// Resets the count of written entries to zero.
     pub(super) const fn reset_entries(&mut self) {
         self.entries = 0;
     }
@@ -46,7 +48,7 @@ impl FastTable {
         self.served.get(broker).into_iter().flatten()
     }
 
-    /// Adds a broker.
+    /// Gives a broker a new session, and elects a leader if there is none.
     pub(super) fn join(&mut self, broker: &BrokerId) {
         let session = SessionToken::new(self.next_position().get());
         let holder = Holder::new(broker.clone(), session);
@@ -102,7 +104,8 @@ impl FastTable {
         self.entries += 1;
     }
 
-    /// Begins a move: the owner stops serving the bundle.
+    /// Begins a move or an unload: marks the bundle as `Releasing` to the broker `to`, if any, so
+    /// that its owner stops serving it.
     pub(super) fn release(&mut self, bundle: &BundleId, to: Option<&BrokerId>) {
         let Some(source) = self.holder(bundle) else {
             return;
@@ -126,7 +129,7 @@ impl FastTable {
         }
     }
 
-    /// Ends a move: the destination owns the bundle.
+    /// Completes a move by making `to` the owner of the bundle.
     pub(super) fn hand_over(&mut self, bundle: &BundleId, to: &BrokerId) {
         if let Some(source) = self.holder(bundle) {
             let destination = to.clone();
@@ -149,7 +152,8 @@ impl FastTable {
         served.insert(bundle.clone());
     }
 
-    /// Lets the owner split a bundle.
+    /// Splits a bundle at `cuts`, and leaves the children with its owner. Does nothing if the
+    /// bundle has no owner.
     pub(super) fn split(&mut self, bundle: &BundleId, cuts: &Cuts) {
         let Some(owner) = self.holder(bundle) else {
             return;
@@ -199,7 +203,7 @@ impl FastTable {
         );
     }
 
-    /// Takes the position of one more entry.
+    /// Allocates the next log position, and counts one written entry.
     fn next_position(&mut self) -> Position {
         self.last = self.last.next();
         self.entries += 1;

@@ -1,4 +1,5 @@
-//! Connects the leader's loop to the brokers of a scenario, as a channel does to real ones.
+//! Connects the leader's balancing loop to the brokers of a scenario, as a `Channel` does for real
+//! brokers.
 
 use super::brokers::Brokers;
 use super::loads::Loads;
@@ -12,18 +13,20 @@ use crate::protocol::MemberHistory;
 use crate::sim::scenario::Scenario;
 use std::time::Duration;
 
-/// A report counts for this many reporting intervals, as it does with the default settings.
+/// The number of reporting intervals after which a load report is stale, as with a broker's default
+/// settings.
 const REPORT_TTL_INTERVALS: u32 = 3;
 
-/// The leader of a scenario.
+/// The simulated leader of a scenario: the real balancing loop, and the cluster state that it
+/// reads.
 #[derive(Debug)]
 pub(super) struct Leader {
     pub(super) balancer: LeaderBalancer,
     pub(super) state: LeaderState,
 }
 
-/// What a real leader reads from its protocol. Here the scenario's events supply it, so that runs
-/// with and without a protocol decide alike.
+/// The membership history, term and constraints that a real leader reads from its protocol. Here
+/// the scenario supplies them, so that runs with and without a protocol make the same decisions.
 #[derive(Debug)]
 pub(super) struct LeaderState {
     pub(super) history: MemberHistory,
@@ -75,7 +78,8 @@ impl Leader {
         Ok(Self { balancer, state })
     }
 
-    /// Lets time pass until the loop is ready to plan. Returns false if that is not before `until`.
+    /// Advances time until the balancer is ready to plan a round. Returns `false` if the round is
+    /// postponed to `until` or later.
     pub(super) fn wait_for_round<B: Brokers>(
         &mut self,
         brokers: &mut B,
@@ -97,7 +101,8 @@ impl Leader {
         }
     }
 
-    /// Plans a round by the `known` reports.
+    /// Plans a balancing round from the load reports in `known`, and returns its planned moves and
+    /// splits.
     pub(super) fn plan(
         &mut self,
         brokers: &impl Brokers,
@@ -120,13 +125,14 @@ impl Leader {
         Some(round)
     }
 
-    /// Shows the loop the moves in flight and the failing brokers.
+    /// Updates the balancer with the progress of the moves in flight, and with the failing brokers.
     pub(super) fn track(&mut self, brokers: &impl Brokers, loads: &Loads) {
         let cluster = self.state.view(brokers, loads);
         self.balancer.track_cluster(brokers.tick(), &cluster);
     }
 
-    /// Submits the commands that are due, and passes on the answers. Returns whether a move ended.
+    /// Submits the splits and moves that are due to the brokers, and passes their results to the
+    /// balancer. Returns whether a move ended.
     pub(super) fn submit<B: Brokers>(
         &mut self,
         brokers: &mut B,
@@ -177,7 +183,8 @@ fn schedule(scenario: &Scenario, shedder: &dyn Shedder) -> Schedule {
     }
 }
 
-/// A plan by count gives all bundles the same traffic, but a run shows what each move carries.
+/// Sets the load of each planned move to its bundle's reported traffic. A strategy that balances by
+/// count treats all bundles as equal, but the results of a run should show their real traffic.
 fn restore_traffic(plan: &mut Plan, known: &ClusterLoad) {
     for planned in &mut plan.moves {
         let report = known.brokers.get(&planned.from);

@@ -13,7 +13,7 @@ pub(super) struct Loads {
 }
 
 impl Loads {
-    /// The load of a scenario, of which nothing is reported yet.
+    /// Creates the seeded load model of a scenario, with no reports sent yet.
     pub(super) fn new(scenario: &Scenario) -> Self {
         Self {
             model: scenario.load.clone().seeded(scenario.seed),
@@ -26,10 +26,11 @@ impl Loads {
         }
     }
 
-    /// Passes these reports and their profiles to a placement.
+    /// Passes the load reports in `known` to `placement`, with the brokers' metrics, labels and
+    /// move costs.
     pub(super) fn show(&self, known: &ClusterLoad, placement: &mut dyn Placement) {
         placement.observe_profiles(&self.model.profiles(known));
-        // Scenarios have no cost of startup.
+        // Simulated brokers have no extra load at startup, so all count as established.
         placement.observe_established(&Vec::from_iter(known.brokers.keys().cloned()));
         placement.observe(known);
     }

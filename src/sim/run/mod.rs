@@ -1,6 +1,6 @@
 //! Runs scenarios, round by round, and records how a strategy handles them.
 //!
-//! Both runs share the leader's own loop, the load model, the table and its rules.
+//! Both kinds of run use the leader's real balancing loop, the load model, the table and its rules.
 //! They differ in the brokers:
 //!
 //! | run | brokers | use |
@@ -8,7 +8,7 @@
 //! | [`ClusterRun`] | the whole simulated cluster, with protocol, network and log | one strategy, in detail |
 //! | [`FastRun`] | only the table that they would write | many strategies and seeds |
 //!
-//! Without random choices, both decide the same.
+//! Both make the same decisions, except where a choice is random.
 
 mod brokers;
 mod cluster_run;

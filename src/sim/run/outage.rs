@@ -1,4 +1,4 @@
-//! For how long bundles are unavailable, as their clients would notice.
+//! Measures for how long bundles are unavailable to their clients.
 
 use crate::clock::Tick;
 use crate::sim::SimulatedCluster;
@@ -12,13 +12,14 @@ pub(super) struct Outage {
     updated_at: Tick,
     /// How many bundles have an owner or are being assigned, and are not served.
     missing: usize,
-    /// How many of the missing ones were missing at the beginning, and do not count.
+    /// How many of the `missing` bundles were already unserved when measuring began. Their downtime
+    /// is not counted.
     missing_before: usize,
     time: Duration,
 }
 
 impl Outage {
-    /// Starts counting now.
+    /// Starts measuring unavailability at the cluster's current time.
     pub(super) fn new(cluster: &SimulatedCluster, reconnect: Duration) -> Self {
         let mut outage = Self {
             reconnect,
@@ -32,7 +33,8 @@ impl Outage {
         outage
     }
 
-    /// Adds the time since the last update, and recounts the unserved bundles.
+    /// Adds the downtime of the unserved bundles since the last update, and the reconnect time of
+    /// those that are served again. Then updates the count of unserved bundles.
     pub(super) fn update(&mut self, cluster: &SimulatedCluster) {
         let passed = cluster.now().since(self.updated_at);
         self.time += passed * count(self.missing - self.missing_before);
@@ -47,7 +49,7 @@ impl Outage {
         self.missing = missing;
     }
 
-    /// The sum since the last call.
+    /// Returns the unavailability accumulated since the last call, summed over all bundles.
     pub(super) fn take(&mut self) -> Duration {
         std::mem::take(&mut self.time)
     }

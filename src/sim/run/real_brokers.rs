@@ -1,4 +1,4 @@
-//! The brokers of the simulated cluster, and the log that they share.
+//! Brokers for a scenario that run the real protocol on a shared log, in a [`SimulatedCluster`].
 
 use super::brokers::{Brokers, placement};
 use super::loads::Loads;
@@ -31,18 +31,19 @@ pub enum Error {
     /// The scenario is inconsistent.
     #[error(transparent)]
     Scenario(#[from] scenario::Error),
-    /// An invariant did not hold.
+    /// The simulated cluster violated an invariant.
     #[error(transparent)]
     Failure(#[from] Box<Failure>),
-    /// The cluster did not settle in time.
+    /// The cluster did not finish its pending requests, moves or membership changes within ten
+    /// minutes of virtual time.
     #[error(
         "the cluster did not settle within {SETTLE_LIMIT:?}: {waiting} requests are pending, and \
          {in_flight} bundles are in flight"
     )]
     Restless {
-        /// Requests without an answer.
+        /// The number of requests that were still unanswered.
         waiting: usize,
-        /// Bundles in flight.
+        /// The number of bundles that were still in flight.
         in_flight: usize,
     },
     /// The log could not be compacted.
@@ -51,28 +52,31 @@ pub enum Error {
     /// The log could not be read.
     #[error("the log could not be read: {0}")]
     Read(#[from] table::Error),
-    /// A setting is out of range.
+    /// A setting of the strategy, the placement or the splitter is out of range.
     #[error(transparent)]
     Planner(#[from] planner::Error),
 }
 
-/// The brokers of a [`ClusterRun`](super::ClusterRun).
+/// The brokers of a [`ClusterRun`](super::ClusterRun), which run the real protocol in a simulated
+/// cluster.
 #[derive(Debug)]
 pub(super) struct RealBrokers {
     cluster: SimulatedCluster,
     /// When the scenario began.
     began_at: Tick,
-    /// The end of the log at that moment.
+    /// The next log position at the time when the scenario began, from which its entries are
+    /// counted.
     first_entry: Position,
     /// How long the clients of a bundle take to reconnect.
     reconnect: Duration,
     outage: Outage,
     hooks: ScriptedHooks,
-    /// The placement of all brokers, unless they place at random.
+    /// The placement that all brokers share, or `None` if they place bundles at random.
     placement: Option<Shared>,
-    /// The moves that were asked for and have not ended.
+    /// The bundle of each requested move that has not ended, by the request's ticket.
     moving: BTreeMap<Ticket, BundleId>,
-    /// Reads the log from its first entry on and never needs a snapshot.
+    /// A reader that follows the log from its first entry. It catches up before each compaction, so
+    /// it never loads a snapshot.
     whole: Reader,
     /// How many entries were rejected, by reason.
     rejected: BTreeMap<&'static str, u64>,
@@ -129,13 +133,14 @@ impl RealBrokers {
         Ok(brokers)
     }
 
-    /// The compaction that ran in the middle of a transfer, once there was one.
+    /// Returns the compaction that the run performs once during a transfer, or `None` if it has not
+    /// happened yet.
     pub(super) const fn compacted(&self) -> Option<&Compacted> {
         self.compacted.as_ref()
     }
 
-    /// Lets the cluster settle, compacts the log, and compares the whole history with the snapshot;
-    /// `load` gives the load at the end.
+    /// Lets the cluster settle, compacts the log, and returns the final state, with digests of the
+    /// tables built from the whole history and from the snapshot. `load` supplies the final load.
     pub(super) fn finish(
         mut self,
         load: impl FnOnce(&Self) -> ClusterLoad,
@@ -156,7 +161,8 @@ impl RealBrokers {
         })
     }
 
-    /// The broker that gets the commands: the leader, or the first one that runs.
+    /// Returns the broker to send commands to: the leader if it is running, or else the first
+    /// running broker. Returns `None` if no broker is running.
     fn operator(&self) -> Option<BrokerId> {
         let leader = self.cluster.members().leader_holder();
         let leader = leader.map(|(_, holder)| holder.broker);
@@ -178,7 +184,7 @@ impl RealBrokers {
         });
     }
 
-    /// Advances time until `done` holds or `limit` elapses. Returns whether it holds.
+    /// Advances time until `done` returns `true`. Returns `false` if `limit` elapses first.
     fn run(
         &mut self,
         limit: Duration,
@@ -187,8 +193,8 @@ impl RealBrokers {
         let until = self.cluster.now().after(limit);
         let mut is_done = false;
         let mut has_stopped = true;
-        // It also stops when a hook has ended, so that the cluster processes the result
-        // immediately.
+        // `advance_until` also stops when a hook has ended, so that the cluster processes the
+        // result immediately.
         while has_stopped && !is_done {
             let left = until.since(self.cluster.now());
             has_stopped = self.cluster.advance_until(left, |cluster| {
@@ -225,8 +231,8 @@ impl RealBrokers {
         })
     }
 
-    /// Compacts the log up to its end on behalf of the leader. Returns the horizon, if there is a
-    /// leader.
+    /// Compacts the whole log on behalf of the leader. Returns the first position that the snapshot
+    /// does not cover, or `None` if there is no leader.
     fn compact(&mut self) -> Result<Option<Position>, Error> {
         self.read_new_entries()?;
         let Some(leader) = self.cluster.members().leader() else {
@@ -265,7 +271,7 @@ impl RealBrokers {
         Ok(())
     }
 
-    /// Reads the whole history up to its end, and counts the rejected entries.
+    /// Reads the log entries written since the last call, and counts the rejected ones by reason.
     fn read_new_entries(&mut self) -> Result<(), Error> {
         for reason in read_to_end(&mut self.whole)? {
             *self.rejected.entry(reason).or_default() += 1;
@@ -445,7 +451,8 @@ impl Brokers for RealBrokers {
     }
 }
 
-/// The answer to a request. One whose broker died may have been carried out.
+/// Converts the outcome of a request into an answer. A lost request becomes `Unknown`, because its
+/// broker may have carried it out before it died.
 fn answer(outcome: &Outcome) -> Answer {
     match outcome {
         Outcome::Answered(answer) => answer.clone(),

@@ -19,12 +19,12 @@ pub(super) struct Recorder {
     history: History,
     /// The current round, with its cost so far.
     round: Moment,
-    /// How many entries the log had when the round began.
+    /// How many log entries the scenario had written when the current round began.
     entries: u64,
     departures: Departures,
     /// The reason of each planned move that has not ended.
     causes: BTreeMap<BundleId, String>,
-    /// The input of the compaction policy.
+    /// The counters from which the default policy decides whether it would compact the log.
     compaction: Counters,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct ClusterScores {
 }
 
 impl Recorder {
-    /// A recorder of a scenario that has not begun.
+    /// Creates a recorder for `scenario`, with an empty history.
     pub(super) fn new(scenario: &Scenario) -> Self {
         Self {
             history: History {
@@ -67,8 +67,9 @@ impl Recorder {
         self.history
     }
 
-    /// Scores every broker. `load` gives what a broker uses, the points of its fullest metric and
-    /// how many bundles it serves, or none if it is not alive.
+    /// Computes the score of every broker, and the cluster's total traffic. `load` returns a
+    /// broker's resource usage, the usage of its fullest application metric in percent, and its
+    /// number of bundles, or `None` if the broker is not alive.
     pub(super) fn scores(
         &self,
         mut load: impl FnMut(&BrokerId) -> Option<(BrokerLoad, f64, u32)>,
@@ -100,17 +101,19 @@ impl Recorder {
         self.history.events.push((self.round.round, what));
     }
 
-    /// Records the true scores at the time of this round's plan.
+    /// Records the brokers' true scores in the current round, after its events and before its
+    /// moves.
     pub(super) fn scores_before(&mut self, before: ClusterScores) {
         self.round.standings = before.brokers;
     }
 
-    /// Adds time in which bundles were unavailable, added up over all bundles.
+    /// Adds `time`, a sum over all bundles, to the unavailability of the current round.
     pub(super) fn record_unavailable(&mut self, time: Duration) {
         self.round.cost.unavailable += time;
     }
 
-    /// Remembers the reasons of a plan: its moves may end in a later round.
+    /// Stores the reason for each move in `plan` until the move ends, which may be in a later
+    /// round.
     pub(super) fn record_plan(&mut self, plan: &Plan) {
         for (bundle, from, _) in plan.departures() {
             let cause = plan.cause(from).map(|cause| cause.to_string());
@@ -119,7 +122,8 @@ impl Recorder {
         }
     }
 
-    /// Records the moves of this round that were made, and whether each was right.
+    /// Adds the successful moves in `reports` to the history. Notes whether each one undid an
+    /// earlier move, and whether it left its destination busier than its source had been.
     pub(super) fn record_moves(
         &mut self,
         now: Duration,
@@ -161,7 +165,8 @@ impl Recorder {
         Some(scores.get(index)?.as_ref()?.points)
     }
 
-    /// Ends the round. `entries` counts all that were written since the scenario began.
+    /// Adds the current round and its cost to the history. `entries` is the number of log entries
+    /// since the scenario began, and `rows` the number of rows in the table.
     pub(super) fn end_round(&mut self, entries: u64, rows: usize, now: Tick) {
         let cost = &mut self.round.cost;
         cost.entries = entries - self.entries;
@@ -183,7 +188,8 @@ impl Recorder {
 /// Remembers which brokers shed which bundles, to find the moves that were undone.
 #[derive(Clone, Debug)]
 struct Departures {
-    /// A bundle that comes back later than this does not undo a move.
+    /// The time within which a bundle must return to a former owner for its move to count as
+    /// undone.
     within: Duration,
     left: BTreeMap<(BundleId, BrokerId), Duration>,
 }

@@ -17,8 +17,9 @@ use std::time::Duration;
 /// The owner of each bundle at one moment of a recording.
 struct Recorded<'a>(BTreeMap<&'a BundleId, &'a BrokerId>);
 
-/// Applies what has changed in the recording since `previous`. Returns events for the brokers that
-/// joined, which are already running, and for those about to leave, which are already empty.
+/// Applies the changes of brokers and bundles in the recorded load since the time `previous`.
+/// Returns events for the brokers that joined, which are already running, and for those about to
+/// leave, which are already empty.
 pub(super) fn follow<B: Brokers>(
     scenario: &Scenario,
     previous: Duration,
@@ -57,8 +58,9 @@ pub(super) fn follow<B: Brokers>(
     ))
 }
 
-/// Splits the bundles that the recording has divided. Only an owner can split, so a free bundle
-/// gets one first. Returns the parts of those, which have to be free again.
+/// Splits the bundles that are divided in the recording. Only an owner can split, so free bundles
+/// are assigned first. Returns the children of those free bundles, which the caller must unload
+/// again.
 fn split<B: Brokers>(
     recorded: &Recorded<'_>,
     brokers: &mut B,
@@ -94,8 +96,8 @@ fn split<B: Brokers>(
     Ok(parts)
 }
 
-/// Gives each free bundle of the recording to its recorded owner, or to any broker if the scenario
-/// has stopped or barred that one.
+/// Assigns each free bundle of the recording to its recorded owner. If that broker is down or
+/// drained in the scenario, placement chooses another.
 fn assign<B: Brokers>(
     recorded: &Recorded<'_>,
     scenario: &Scenario,
@@ -145,7 +147,7 @@ impl<'a> Recorded<'a> {
         Self(by_bundle)
     }
 
-    /// The recorded bundles that share keys with this one, each with its owner.
+    /// Returns the recorded bundles that overlap `bundle`, each with its owner.
     fn overlapping(&self, bundle: &BundleId) -> Vec<(&'a BundleId, &'a BrokerId)> {
         let overlaps = |(other, _): &(&&BundleId, _)| other.overlaps(bundle);
         let before = self.0.range::<BundleId, _>(..bundle).rev();

@@ -7,22 +7,24 @@ use crate::sim::scenario::Reporting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Sends the reports of brokers, and keeps those that have arrived.
+/// Simulates the delivery of load reports to the leader, with noise, delay and loss, and keeps the
+/// newest delivered report of each broker.
 #[derive(Debug)]
 pub(super) struct Reporter {
     config: Reporting,
     rng: KeyedRng,
-    /// When each broker reports next.
+    /// The time of each broker's next load report, since the start of the scenario.
     next: BTreeSet<(Duration, BrokerId)>,
     /// The reports in flight, by arrival time.
     in_flight: BTreeMap<(Duration, BrokerId), Sent>,
     arrived: BTreeMap<BrokerId, Sent>,
-    /// Bundles that these constraints keep in place are omitted from smoothed values.
+    /// The scenario's constraints. Bundles that they keep in place are omitted from the smoothed
+    /// values of a report.
     constraints: Constraints,
     smoothers: BTreeMap<BrokerId, Smoother>,
 }
 
-/// A report that was sent.
+/// A load report, with the time at which its broker sent it.
 #[derive(Debug)]
 struct Sent {
     at: Duration,
@@ -30,7 +32,7 @@ struct Sent {
 }
 
 impl Reporter {
-    /// A reporter for brokers that have reported nothing yet.
+    /// Creates a reporter in which the first report of each of `brokers` is due at time zero.
     pub(super) fn new<'a>(
         config: Reporting,
         rng: KeyedRng,
@@ -52,12 +54,13 @@ impl Reporter {
         reporter
     }
 
-    /// Whether each round sees the true load.
+    /// Returns whether the reporting interval is zero, so that each round measures the current load
+    /// instead of using periodic reports.
     fn is_live(&self) -> bool {
         self.config.interval.is_zero()
     }
 
-    /// Adds a broker, which reports at once.
+    /// Schedules a new broker's first report for `now`, if brokers report periodically.
     pub(super) fn join(&mut self, now: Duration, broker: &BrokerId) {
         if !self.is_live() {
             self.next.insert((now, broker.clone()));
@@ -72,7 +75,8 @@ impl Reporter {
         self.smoothers.remove(broker);
     }
 
-    /// When the next report is due.
+    /// Returns when the next report is due, since the start of the scenario, or `None` if none is
+    /// scheduled.
     pub(super) fn due(&self) -> Option<Duration> {
         self.next.first().map(|(at, _)| *at)
     }
@@ -105,7 +109,7 @@ impl Reporter {
         }
     }
 
-    /// When a broker reports next after a report.
+    /// Returns the first time after `at` at which a periodic report of `broker` is due.
     fn after(&self, at: Duration, broker: &BrokerId) -> Duration {
         let interval = self.config.interval;
         let drawn = || interval.mul_f64(self.draw("offset", broker, Duration::ZERO));
@@ -115,8 +119,8 @@ impl Reporter {
         if at < offset { offset } else { last + interval }
     }
 
-    /// The load as the leader knows it. `true_load` is only called if each round sees the true
-    /// load.
+    /// Returns the newest report of each broker that has reached the leader by `now`. If the
+    /// reporting interval is zero, measures the load that `true_load` returns instead.
     pub(super) fn known(
         &mut self,
         now: Duration,
@@ -146,7 +150,7 @@ impl Reporter {
         arrived.collect()
     }
 
-    /// The load as a broker measures it: with noise, and rounded.
+    /// Applies the configured measurement noise and rounding to the resource usage in `load`.
     fn measured(&self, broker: &BrokerId, mut load: BrokerLoad, now: Duration) -> BrokerLoad {
         let noise = self.config.noise_percent;
         let step = self.config.rounded_to_percent;
@@ -182,7 +186,7 @@ impl Reporter {
     }
 }
 
-/// A number for the broker, which selects its random stream.
+/// Hashes a broker's name to the ID of its random number stream.
 fn number(broker: &BrokerId) -> u64 {
     crate::ids::key_of(broker.as_str()).into()
 }
@@ -203,7 +207,8 @@ mod tests {
         "a".parse().unwrap()
     }
 
-    /// Reports the time in seconds as its CPU usage.
+    /// Returns a load report whose CPU usage equals `now` in seconds, which shows when it was
+    /// measured.
     fn clock(now: Duration) -> BrokerLoad {
         BrokerLoad {
             cpu: Some(Resource::new(now.as_secs_f64(), 1000.0)),
@@ -211,7 +216,7 @@ mod tests {
         }
     }
 
-    /// What the leader knows at each full minute.
+    /// Returns the CPU usage that the leader sees at each full minute of a five-minute run.
     fn known(config: Reporting) -> Vec<f64> {
         let mut reporter = Reporter::new(
             config,

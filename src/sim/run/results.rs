@@ -1,4 +1,5 @@
-//! What a full run reports: each round, the compaction in its middle, and its end.
+//! The results of a `ClusterRun`: its rounds, its compaction during a transfer, and its final
+//! state.
 
 use crate::balance::{MoveReport, SplitReport};
 use crate::ids::{BundleId, Position};
@@ -10,18 +11,19 @@ use crate::table::Digest;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The compaction that ran in the middle of a transfer.
+/// A compaction that a run performs once in the middle of a transfer, to test that a snapshot
+/// preserves a bundle in flight.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compacted {
     /// The bundle that was being moved.
     pub bundle: BundleId,
-    /// The bundle's row in the table at that moment.
+    /// The moving bundle's row in the table when the log was compacted.
     pub row: Row,
-    /// The horizon of the snapshot.
+    /// The snapshot's horizon: the first log position that it does not cover.
     pub horizon: Position,
 }
 
-/// The results of one round.
+/// The results of one balancing round of a scenario: its events, plans, moves and splits.
 #[derive(Clone, Debug)]
 pub struct Round {
     /// The round's number, from 1.
@@ -30,33 +32,35 @@ pub struct Round {
     pub at: Duration,
     /// The events that happened just before this round.
     pub events: Vec<EventKind>,
-    /// The load as reported.
+    /// The load reports that the leader had in this round.
     pub load: ClusterLoad,
-    /// What was planned, and why.
+    /// The moves that the strategy planned in this round, with its reasons.
     pub plan: Plan,
-    /// How the moves ended.
+    /// The results of the moves that ended in this round.
     pub moves: Vec<MoveReport>,
-    /// What was to be split, and why other bundles that are too big stay whole.
+    /// The splits planned in this round, and the reasons why other oversized bundles were not
+    /// split.
     pub split_plan: SplitPlan,
-    /// How the splits ended.
+    /// The results of the splits that ended in this round.
     pub splits: Vec<SplitReport>,
-    /// The compaction, if it ran in this round.
+    /// The run's one compaction during a transfer, or `None` if it did not happen in this round.
     pub compacted: Option<Compacted>,
 }
 
-/// How a scenario ended.
+/// The final state of a scenario's cluster: its load, its ownership and statistics of its log.
 #[derive(Clone, Debug)]
 #[doc(alias = "FinalState")]
 pub struct Ending {
-    /// The load that would be reported at the end.
+    /// The load reports that the leader had at the end of the run.
     pub load: ClusterLoad,
     /// Digest of the ownership rebuilt from the whole history.
     pub whole: Digest,
     /// Digest of the ownership rebuilt from the newest snapshot and the entries after it.
     pub compacted: Digest,
-    /// The horizon of that snapshot; `None` if there was no compaction.
+    /// The first log position that the final snapshot does not cover. `None` if there was no leader
+    /// to compact the log at the end.
     pub horizon: Option<Position>,
-    /// The next position that would be written.
+    /// The position after the last entry of the log.
     pub end: Position,
     /// How many entries were rejected, by reason.
     pub rejected: BTreeMap<&'static str, u64>,

@@ -19,13 +19,14 @@ use crate::sim::scenario::{EventKind, Scenario};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A scenario that runs on these brokers.
+/// Runs a scenario round by round on brokers of type `B`, and records the results.
 #[derive(Debug)]
 pub(super) struct RoundLoop<B> {
     pub(super) brokers: B,
     pub(super) loads: Loads,
     pub(super) recorder: Recorder,
-    /// The least possible spread of each round so far, if it is measured.
+    /// For each round so far, a lower bound on the highest broker score minus the lowest, in
+    /// percentage points. `None` if the run does not measure this.
     pub(super) ideal: Option<Vec<f64>>,
     scenario: Scenario,
     pub(super) leader: Leader,
@@ -33,15 +34,16 @@ pub(super) struct RoundLoop<B> {
     round: u32,
     /// When this round began, which is the time of its events.
     round_began: Tick,
-    /// Up to when a recorded history has been followed.
+    /// The scenario time up to which the recorded changes of brokers and bundles have been applied.
     followed: Duration,
-    /// How many rounds in a row nothing has happened.
+    /// The number of consecutive rounds without a move, split, event or pause of balancing.
     quiet: u32,
     counting: Counting,
 }
 
 impl<B: Brokers> RoundLoop<B> {
-    /// Gives every bundle to its owner; no round has run yet.
+    /// Sets up the scenario on `brokers`: creates the namespaces, assigns every bundle to its
+    /// initial owner, and sends the first load reports. Runs no round yet.
     pub(super) fn start(
         scenario: Scenario,
         shedder: Box<dyn Shedder>,
@@ -86,7 +88,7 @@ impl<B: Brokers> RoundLoop<B> {
         self.brokers.settle()
     }
 
-    /// Runs one round; `None` after the last one.
+    /// Runs the next balancing round and returns its results, or `None` if the scenario has ended.
     pub(super) fn next_round(&mut self) -> Result<Option<Round>, B::Error> {
         if self.is_over() {
             return Ok(None);
@@ -151,7 +153,8 @@ impl<B: Brokers> RoundLoop<B> {
         }))
     }
 
-    /// Whether the last round is over: there are no more, or nothing can change.
+    /// Returns whether the run has reached its maximum number of rounds, or has been quiet for long
+    /// enough with no further change to expect.
     fn is_over(&self) -> bool {
         let rounds = &self.scenario.rounds;
         let changes = self.scenario.last_event() > self.round || !self.loads.model.is_constant();
@@ -159,7 +162,7 @@ impl<B: Brokers> RoundLoop<B> {
         self.round >= rounds.max || (is_at_rest && !changes)
     }
 
-    /// The maximum number of rounds.
+    /// Returns the scenario's maximum number of rounds.
     pub(super) const fn rounds_max(&self) -> u32 {
         self.scenario.rounds.max
     }
@@ -175,7 +178,8 @@ impl<B: Brokers> RoundLoop<B> {
         ideal.push(model.least_spread(&served, &self.scenario.constraints, brokers.now()));
     }
 
-    /// The true scores of all brokers.
+    /// Computes the current scores of all brokers from the load model, without the noise or delay
+    /// of reports.
     fn scores(&self) -> ClusterScores {
         let brokers = &self.brokers;
         let model = &self.loads.model;
@@ -255,7 +259,7 @@ impl<B: Brokers> RoundLoop<B> {
             EventKind::Shedder(settings) => {
                 self.leader.balancer.decide_by(settings.clone().build()?);
             }
-            // `Scenario::due` has replaced it by the restart of one broker.
+            // `Scenario::due` has replaced this event with restarts of single brokers.
             EventKind::RestartAll(_) => {}
         }
         Ok(())
@@ -281,13 +285,14 @@ impl<B: Brokers> RoundLoop<B> {
         // A deploy waits until the new brokers are ready.
         self.brokers.settle()?;
         self.brokers.close(broker, &mut self.loads)?;
-        // Until then, placement needs its report.
+        // Placement needs the broker's report until the broker has closed.
         self.loads.reporter.leave(broker);
         Ok(())
     }
 
-    /// Makes the planned splits and moves, as many at a time as the leader allows. If the scenario
-    /// describes hooks, the next round does not wait for the moves.
+    /// Carries out the planned splits and moves, as many at a time as the balancer allows, and
+    /// returns the results of the moves that ended. If the scenario has slow or faulty hooks, stops
+    /// waiting for moves at the time `next_round`.
     fn make_moves(&mut self, next_round: Duration) -> Result<Vec<MoveReport>, B::Error> {
         let Self {
             leader,
@@ -304,7 +309,8 @@ impl<B: Brokers> RoundLoop<B> {
     }
 }
 
-/// The plan of a round that falls into the pause after a departure.
+/// Returns a plan without moves, for a round that is skipped because balancing pauses after a
+/// broker has left.
 fn paused_plan(load: &ClusterLoad) -> Plan {
     let mut plan = Plan::default();
     for (broker, report) in &load.brokers {

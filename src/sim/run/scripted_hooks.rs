@@ -9,14 +9,15 @@ use crate::sim::load::SyntheticHooks;
 use crate::sync::Mutex;
 use std::sync::Arc;
 
-/// The hooks of all brokers. A call waits here until [`advance`](Self::advance) ends it.
+/// Simulates the `prepare` and `acquire` hooks of all brokers, with the scenario's delays and
+/// faults. A call stays pending until [`advance`](Self::advance) completes it.
 #[derive(Debug)]
 pub(super) struct ScriptedHooks {
     script: Vec<SyntheticHooks>,
     pub(super) round: u32,
     /// Guards the calls that `advance` has not seen yet.
     new: Arc<Mutex<Vec<Call>>>,
-    /// The calls that have not ended, with their start.
+    /// The hook calls that have not ended, each with its start time.
     running: Vec<(Tick, Call)>,
 }
 
@@ -27,7 +28,8 @@ struct Call {
     done: Completion,
 }
 
-/// The hooks of one broker.
+/// The ownership handler of one broker, which queues its `prepare` and `acquire` calls for
+/// [`ScriptedHooks`] to complete.
 #[derive(Clone)]
 pub(super) struct Handler {
     broker: BrokerId,
@@ -48,7 +50,7 @@ impl ScriptedHooks {
         self.script.is_empty()
     }
 
-    /// Whether some `acquire` fails or hangs.
+    /// Returns whether the scenario makes `acquire` fail or hang on any broker, in any round.
     pub(super) fn disturbs_acquire(&self) -> bool {
         let mut faults = self.script.iter().filter_map(|hooks| hooks.fault);
         faults.any(|fault| matches!(fault, AvoidReason::AcquireFails | AvoidReason::AcquireHangs))
@@ -61,8 +63,8 @@ impl ScriptedHooks {
         }
     }
 
-    /// Ends the calls that are due. One that hangs continues when its fault is over. Returns
-    /// whether any ended.
+    /// Completes or fails the hook calls that are due, and returns whether there were any. A
+    /// hanging call stays pending until its fault is over.
     pub(super) fn advance(&mut self, now: Tick) -> bool {
         let new = std::mem::take(&mut *self.new.lock());
         self.running.extend(new.into_iter().map(|call| (now, call)));

@@ -1,4 +1,4 @@
-//! Moves that may last longer than a round.
+//! Carries out moves that may last longer than a balancing round.
 
 use super::brokers::Brokers;
 use super::leader::Leader;
@@ -12,20 +12,21 @@ use std::time::Duration;
 /// How often the leader polls its moves.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Makes moves without waiting for them, and determines the outcome of those whose command timed
-/// out.
+/// Carries out moves that may outlast a round. If a move's command times out, its outcome is read
+/// from the table later.
 #[derive(Debug, Default)]
 pub(super) struct SlowMoves {
     timed_out: Vec<Transfer>,
 }
 
 impl SlowMoves {
-    /// Whether a move is still in flight after its command timed out.
+    /// Returns whether any move is still in flight after its command has timed out.
     pub(super) const fn is_busy(&self) -> bool {
         !self.timed_out.is_empty()
     }
 
-    /// Makes moves until all have ended or the time is up. Returns those that ended.
+    /// Carries out the planned moves until all have ended or the scenario time reaches `until`.
+    /// Returns the results of the moves that ended.
     pub(super) fn make<B: Brokers>(
         &mut self,
         leader: &mut Leader,

@@ -6,18 +6,19 @@ use crate::sim::load::symmetric;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// An event before a round.
+/// A scheduled change in a scenario, such as a broker's crash, that happens just before a balancing
+/// round.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Form")]
 pub struct Event {
     /// The round before which the event happens, from 1.
     pub round: u32,
-    /// What happens.
+    /// The change that the event makes to the cluster, its load or its strategy.
     #[serde(flatten)]
     pub what: EventKind,
 }
 
-/// What happens in an event.
+/// A change that an [`Event`] makes to a scenario's cluster, load or strategy.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventKind {
@@ -29,29 +30,30 @@ pub enum EventKind {
     Drain(BrokerId),
     /// A broker hands over its bundles, leaves and starts again.
     Restart(BrokerId),
-    /// All brokers restart one after the other, this many rounds apart.
+    /// The scenario's initial brokers restart one after the other, in the order of their names. The
+    /// value is the number of rounds between two restarts; 0 counts as 1.
     RestartAll(u32),
-    /// Traffic is multiplied from now on.
+    /// The traffic of one namespace, or of all, is multiplied by a factor from now on.
     Traffic(TrafficChange),
-    /// A new topic begins.
+    /// A new topic adds its traffic to the bundle that holds its key.
     Topic(NewTopic),
-    /// A namespace is created that the scenario describes as absent.
+    /// A namespace that the scenario marks as `absent` is created, and its bundles get owners.
     Create(Namespace),
-    /// Another strategy decides from now on, or the same one with other settings.
+    /// The leader switches to the balancing strategy that these settings describe.
     Shedder(Settings),
 }
 
-/// A change of traffic.
+/// A scenario event that multiplies the traffic of one namespace, or of all.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TrafficChange {
-    /// The factor.
+    /// The factor by which the traffic is multiplied, on top of earlier changes.
     pub factor: f64,
     /// The namespace whose traffic changes. Default: all.
     pub of: Option<Namespace>,
 }
 
-/// A new topic.
+/// A topic with constant traffic that an event adds during a scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
@@ -61,11 +63,12 @@ pub struct NewTopic {
     pub name: String,
     /// The topic's messages per second, in and out together.
     pub messages_per_second: f64,
-    /// The size of a message.
+    /// The size of each of the topic's messages, in bytes.
     pub bytes_per_message: f64,
 }
 
-/// An event as a scenario file has it: exactly one of the keys after `round` is set.
+/// An [`Event`] as it is written in a scenario file. It is valid only if exactly one of the
+/// optional fields is set.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Form {
@@ -113,7 +116,7 @@ impl From<&NewTopic> for Traffic {
 }
 
 impl EventKind {
-    /// The broker of the event, if it has one.
+    /// Returns the broker that the event starts or stops, or `None` if it names no broker.
     #[must_use]
     pub const fn broker(&self) -> Option<&BrokerId> {
         match self {
@@ -125,7 +128,7 @@ impl EventKind {
         }
     }
 
-    /// The namespace of the event, if it has one.
+    /// Returns the namespace that the event affects, or `None` if it names no namespace.
     #[must_use]
     pub const fn namespace(&self) -> Option<&Namespace> {
         match self {

@@ -6,20 +6,22 @@ use crate::pulsar::reports;
 use crate::sim::load::SyntheticCluster;
 use std::time::Duration;
 
-/// The maximum number of brokers: as many as may report.
+/// The maximum number of brokers in a synthetic cluster, which equals the limit for imported load
+/// reports.
 const BROKERS_MAX: usize = reports::BROKERS_MAX;
 
-/// The maximum number of bundles of a described cluster.
+/// The maximum number of bundles in a synthetic cluster.
 const BUNDLES_MAX: usize = 1 << 18;
 
-/// The longest time in a scenario.
+/// The upper limit for a scenario's intervals, delays and other durations.
 const TIME_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// The maximum number of reports of one broker from one round to the next.
 const REPORTS_MAX: u128 = 10_000;
 
 impl SyntheticCluster {
-    /// Checks that it fits into memory, before it is built.
+    /// Checks that the cluster has at most [`BROKERS_MAX`] brokers and [`BUNDLES_MAX`] bundles, so
+    /// that building its model does not exhaust memory.
     pub(in crate::sim) fn check_size(&self) -> Result<(), Error> {
         let brokers = self.brokers.iter().map(|described| described.count.into());
         let namespaces = self.namespaces.iter();
@@ -40,7 +42,8 @@ fn check_count(
 }
 
 impl Scenario {
-    /// Checks that its times are not too long.
+    /// Checks that the scenario's intervals and delays do not exceed [`TIME_MAX`], and that a
+    /// broker reports at most [`REPORTS_MAX`] times per round.
     pub(super) fn check_times(&self) -> Result<(), Error> {
         let reporting = &self.reporting;
         let prepare = self.load.hooks.iter().map(|hooks| hooks.prepare_time);

@@ -25,49 +25,53 @@ use std::time::Duration;
 /// A cluster to try a strategy on, its load, and the events that happen to it.
 #[derive(Clone, Debug)]
 pub struct Scenario {
-    /// The random seed.
+    /// The seed of all random choices in a run of the scenario.
     pub seed: u64,
-    /// The load at any time.
+    /// The model that gives the load of each broker and bundle over time.
     pub load: LoadModel,
     /// The brokers that run at the beginning, each with its bundles.
     pub owners: BTreeMap<BrokerId, BTreeSet<BundleId>>,
-    /// The bundles of namespaces that events create.
+    /// The bundles that do not exist at the start, because an [`EventKind::Create`] event creates
+    /// their namespace later.
     pub later: BTreeSet<BundleId>,
     /// How brokers report their load to the leader.
     pub reporting: Reporting,
-    /// About how long a bundle that moves is unavailable: half of the time for the release, half
-    /// for the takeover. Default: 200 ms.
+    /// The average duration of a handover: half for the old owner's release, and half for the new
+    /// owner to open the bundle. The bundle is unavailable for all of it, unless handovers are
+    /// [prepared](Self::prepare_hand_overs). Default: 200 ms.
     #[doc(alias = "handover")]
     pub hand_over: Duration,
     /// How long the clients of a bundle that moved take to reconnect. Default: 0.
     pub reconnect: Duration,
     /// A move counts as undone if the bundle returns within this time. Default: an hour.
     pub undone_within: Duration,
-    /// The constraints of all plans.
+    /// The constraints on which bundles may move and which brokers may receive them.
     pub constraints: Constraints,
-    /// The limits for making the moves of a plan.
+    /// The balancer's limits on carrying out a plan, such as the number of concurrent moves and the
+    /// cool-down after a move.
     pub balance: balance::Config,
     /// The placement that chooses destinations where the strategy leaves them open. Default: none,
     /// and such moves are not made.
     pub placement: Option<(PlacementKind, Mode)>,
-    /// When bundles are split, and where. Default: never.
+    /// The settings that decide when a bundle is split, and at which keys. Default: never.
     pub splits: Option<split::Config>,
-    /// When rounds come, and how many.
+    /// The interval between balancing rounds, and the conditions that end the run.
     pub rounds: Rounds,
-    /// The events.
+    /// The scheduled events, such as crashes of brokers and changes of traffic.
     pub events: Vec<Event>,
 }
 
-/// When the rounds of the balancer come, and how many.
+/// The interval between a scenario's balancing rounds, and the conditions that end its run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rounds {
     /// The time from one round to the next. Default: 60 s.
     pub interval: Duration,
     /// The maximum number of rounds. Default: 120.
     pub max: u32,
-    /// The scenario ends after this many rounds in a row without a move, if no event is to come and
-    /// the load does not change by itself. Default: 10, two more than a difference over the low
-    /// threshold has to last.
+    /// The number of consecutive rounds without a move, split or event after which the run ends
+    /// early. The run continues if an event is still to come, the load varies over time, or the
+    /// strategy is still waiting to see whether an imbalance lasts. Default: 10, two more than a
+    /// difference over the low threshold has to last.
     pub quiet: u32,
 }
 
@@ -88,7 +92,8 @@ impl Scenario {
         Self::recorded([(Duration::ZERO, load)])
     }
 
-    /// A scenario with several recorded loads, each from its moment on.
+    /// Creates a scenario that replays recorded load. Each item of `history` has a time since the
+    /// start of the scenario, and the load that applies from then on.
     ///
     /// Brokers and bundles come and go as recorded. A new bundle, and one whose broker leaves, goes
     /// to its recorded owner. Other recorded moves are left to the strategy.
@@ -136,31 +141,34 @@ impl Scenario {
         }
     }
 
-    /// Lets the next owner of a bundle prepare while the current one serves, as in protocol
-    /// version 2. Of a planned [`hand_over`](Self::hand_over), clients then miss only the release.
-    /// Call it after replacing the [`load`](Self::load), which holds this setting.
+    /// Makes the next owner of a bundle prepare while the current one serves, as in protocol
+    /// version 2. A planned move then makes the bundle unavailable only during the release, which
+    /// is half of [`hand_over`](Self::hand_over). Replacing [`load`](Self::load) afterwards
+    /// discards this setting.
     #[doc(alias = "prepare_handovers")]
     pub const fn prepare_hand_overs(&mut self) {
         self.load.prepares = true;
     }
 
-    /// Makes the hooks of some brokers slow or faulty. Rounds then continue while moves are in
-    /// flight. Call it after replacing the [`load`](Self::load), which holds this setting.
+    /// Makes the hooks of some brokers slow or faulty. A balancing round then no longer waits for
+    /// the moves of the previous one. Replacing [`load`](Self::load) afterwards discards this
+    /// setting.
     pub fn add_hooks(&mut self, hooks: SyntheticHooks) {
         self.load.hooks.push(hooks);
     }
 
-    /// Lets another leader take over before a round: the strategy's memory and the planned moves
-    /// are lost. Call it after replacing the [`load`](Self::load), which holds this setting.
+    /// Schedules a change of leader just before `round`, which discards the strategy's state and
+    /// the planned moves. Replacing [`load`](Self::load) afterwards discards this setting.
     pub fn change_leader(&mut self, round: u32) {
         self.load.leader_changes.insert(round);
     }
 
-    /// Checks that it can be run.
+    /// Checks that the scenario can be run.
     ///
     /// # Errors
     ///
-    /// [`Error`] if it is inconsistent.
+    /// [`Error`] if the scenario has no brokers, has overlapping bundles, names an unknown broker
+    /// or namespace, or has a duration or metric out of range.
     pub fn check(&self) -> Result<(), Error> {
         if self.owners.is_empty() {
             return Err(Error::NoBrokers);
@@ -216,7 +224,8 @@ impl Scenario {
         due
     }
 
-    /// The last round that has an event.
+    /// Returns the last round in which an event happens, the leader changes, or a hook behaviour
+    /// begins or ends. Returns 0 if there is no such round.
     #[must_use]
     pub fn last_event(&self) -> u32 {
         let last = self.events.iter().map(|event| match event.what {
@@ -235,8 +244,9 @@ impl Scenario {
         last.chain(hooks).chain(leader).max().unwrap_or(0)
     }
 
-    /// The namespaces of its bundles, each with the cuts that make these bundles. Keys that belong
-    /// to no bundle get bundles without an owner.
+    /// Returns the scenario's namespaces, each with the cuts that divide it into its initial
+    /// bundles, or `None` if it is a single bundle. Key ranges that no bundle of the scenario
+    /// covers become bundles without an owner.
     ///
     /// # Errors
     ///

@@ -12,12 +12,12 @@ use std::time::Duration;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Deploy {
-    /// The round before which the first step happens, from 1.
+    /// The round before which the deploy starts its first new brokers, counted from 1.
     pub round: NonZeroU32,
-    /// How many brokers each step replaces. Default: 1.
+    /// How many brokers each step of the deploy replaces. Default: 1.
     #[serde(default = "one_broker")]
     pub surge: NonZeroUsize,
-    /// The number of rounds from one step to the next. Default: 1.
+    /// The number of rounds from one step of the deploy to the next. Default: 1.
     #[serde(default = "one_round")]
     pub every: NonZeroU32,
     /// For how many rounds a new broker runs before its predecessor leaves. Default: 0.
@@ -30,11 +30,11 @@ pub struct Deploy {
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct CrashLoop {
-    /// The broker.
+    /// The broker that crashes repeatedly.
     pub broker: BrokerId,
     /// The round before which the broker first crashes, from 1.
     pub round: NonZeroU32,
-    /// How many times the broker crashes, at most 255 times. After the last restart it stays up.
+    /// How many times the broker crashes, from 1 to 255. After the last restart it stays up.
     pub crashes: NonZeroU8,
     /// For how many rounds the broker runs between two crashes. Default: 1.
     #[serde(default = "one_round")]
@@ -53,13 +53,13 @@ const fn one_round() -> NonZeroU32 {
 }
 
 impl Scenario {
-    /// Adds the events of a deploy that replaces the brokers that run at the beginning. A successor
-    /// has the machine and labels of its predecessor, and `new-` before its name. Call it after
-    /// replacing the [`load`](Self::load).
+    /// Adds the events of a deploy that replaces the scenario's initial brokers. A successor has
+    /// the machine and labels of its predecessor, and `new-` before its name. The successors are
+    /// added to [`load`](Self::load), so do not replace that field afterwards.
     ///
     /// # Errors
     ///
-    /// [`Error::NoSuccessor`] if such a name is taken or too long.
+    /// [`Error::NoSuccessor`] if a successor's name is taken or too long.
     pub fn add_deploy(&mut self, deploy: &Deploy) -> Result<(), Error> {
         let old: Vec<BrokerId> = self.owners.keys().cloned().collect();
         let mut round = deploy.round.get();
@@ -82,7 +82,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// Adds the events of a crash loop. Call it after replacing the [`load`](Self::load).
+    /// Adds the events that crash and restart a broker as `crash_loop` describes.
     pub fn add_crash_loop(&mut self, crash_loop: &CrashLoop) {
         let mut round = crash_loop.round.get();
         for _ in 0..crash_loop.crashes.get() {
@@ -93,8 +93,9 @@ impl Scenario {
         }
     }
 
-    /// Sets the [`roll_out_pause`](crate::balance::Schedule::roll_out_pause). Default: 60 s, and
-    /// none in reference mode. Call it after replacing the [`load`](Self::load).
+    /// Sets the [`roll_out_pause`](crate::balance::Schedule::roll_out_pause): how long balancing
+    /// pauses after a broker has left. Default: 60 s, and none in reference mode. Replacing
+    /// [`load`](Self::load) afterwards discards this setting.
     #[doc(alias = "set_rollout_pause")]
     pub const fn set_roll_out_pause(&mut self, pause: Duration) {
         self.load.roll_out_pause = Some(pause);
