@@ -7,13 +7,13 @@ use crate::sim::rng::{Rng, Span};
 use crate::state::Row;
 use crate::table::Table;
 
-/// Which broker splits the bundles that stay too big.
+/// Which broker plans the splits of overloaded bundles in a simulated workload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SplitBy {
-    /// The leader, based on the reports of all brokers.
+    /// The leader plans all splits from the brokers' load reports, and divides key ranges equally.
     #[default]
     Leader,
-    /// Each broker splits its own bundles, at topic boundaries.
+    /// Each broker splits its own bundles, into parts with equal numbers of topics.
     Owners,
 }
 
@@ -23,7 +23,7 @@ pub enum SplitBy {
 /// bundles, and closes brokers.
 #[derive(Clone, Debug)]
 pub struct Workload {
-    /// The namespaces that are created and deleted.
+    /// The namespaces that the simulated operator creates and deletes, and that clients use.
     pub namespaces: Vec<Namespace>,
     /// The interval between operator commands.
     pub every: Span,
@@ -31,13 +31,15 @@ pub struct Workload {
     pub clients_every: Span,
     /// The interval between balancing rounds.
     pub balance_every: Span,
-    /// Which broker splits the bundles that stay too big.
+    /// Whether the leader or each owner plans the splits of overloaded bundles.
     pub split_by: SplitBy,
     /// The maximum number of bundles in a new namespace.
     pub bundles_max: u32,
-    /// The number of bundles at which splits stop.
+    /// The number of rows in the table at which the operator stops requesting splits. Automatic
+    /// splits limit each namespace to an equal share of this number.
     pub rows_max: usize,
-    /// How many commands per thousand close or drain a broker.
+    /// How many of a thousand operator commands are accompanied by closing or draining a broker.
+    /// Zero also turns off forced moves and suspensions.
     pub closing_per_mille: u64,
 }
 
@@ -137,7 +139,8 @@ impl Workload {
     }
 }
 
-/// Draws a bundle and the one that follows it.
+/// Draws a request to merge a random bundle with the bundle at its upper bound. Returns `None` if
+/// the table has no such bundles.
 pub(in crate::sim) fn draw_merge(rng: &mut Rng, table: &Table) -> Option<Merge> {
     let (bundle, _) = draw_bundle(rng, table)?;
     let (neighbour, _) = table.at_key(bundle.namespace(), bundle.range().upper())?;
