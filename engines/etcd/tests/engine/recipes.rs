@@ -4,6 +4,7 @@
 //! Lines that start with `cargo` install the command or start example brokers; it stands in for both.
 
 use deedbook::ids::{Cuts, KeyRange};
+use deedbook::planner::LoadReport;
 use deedbook::{Channel, Route};
 use deedbook_etcd::{EtcdCluster, Options};
 use deedbook_test_support::recipes::{assert_no_literal_host, page};
@@ -88,7 +89,8 @@ impl Machines {
         let own = self.directory.path().join("deedbook");
         let recipe = recipe
             .replace("deedbook cluster", &format!("sh {} cluster", own.display()))
-            .replace("deedbook log", &format!("sh {} log", own.display()));
+            .replace("deedbook log", &format!("sh {} log", own.display()))
+            .replace("deedbook plan", &format!("sh {} plan", own.display()));
         let first = loopback(self.ports[0][0]).to_string();
         let mut shell = Command::new("sh");
         shell
@@ -210,8 +212,13 @@ impl Machines {
 fn every_recipe_of_the_operations_pages_works_on_three_servers() {
     let mut all = recipes("etcd.md");
     let machines = Machines::start(&all.remove(0));
-    let _brokers = machines.brokers("brokers/");
+    let brokers = machines.brokers("brokers/");
     machines.run("deedbook log generate data/ownership --bundles 8 --changes 20");
+    for broker in &brokers {
+        let amounts = broker.owned().into_iter().map(|bundle| (bundle, 1.0));
+        broker.report(LoadReport::new().amounts("load", amounts));
+    }
+    all.splice(0..0, recipes("strategies.md"));
     for name in ["operations.md", "upgrading.md", "troubleshooting.md"] {
         all.extend(recipes(name));
     }
