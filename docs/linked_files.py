@@ -81,7 +81,10 @@ def main():
         appendix.rewrite_links(chapter, (appendix.docs / chapter["path"]).parent)
 
     index = new_chapter("Linked files", "linked-files.md", "# Linked files\n\n")
-    for name, chapter in sorted(appendix.chapters.items()):
+    # mdBook folds only numbered chapters.
+    index["number"] = [1 + max(chapter["number"][0] for chapter in chapters(book["items"]) if chapter["number"])]
+    for number, (name, chapter) in enumerate(sorted(appendix.chapters.items()), 1):
+        chapter["number"] = index["number"] + [number]
         index["content"] += f"- [{name}]({chapter['path']})\n"
         index["sub_items"].append({"Chapter": chapter})
     book["items"].append({"Chapter": index})

@@ -16,7 +16,7 @@
 //! These modules exist only in the documentation. They show Markdown files of the repository, whose
 //! `docs/README.md` lists the whole manual.
 
-/// Declares a module that shows a Markdown file.
+/// Declares a module for each Markdown file.
 ///
 /// The file's links have labels, which it defines as relative paths. `links.txt` defines the same
 /// labels for rustdoc, which uses the first definition. `scripts/guide` writes both.
