@@ -58,11 +58,19 @@ pub struct Schedule {
     pub report_ttl: Duration,
     /// How many finished moves the status lists, and how many finished splits. Default: 1000.
     pub reports_kept: usize,
-    /// How long balancing pauses after a broker has handed over its bundles or is gone, as during a
-    /// rolling restart. At most 30 such pauses follow each other, and a broker in a crash loop
-    /// causes none. [`ByCount`](super::ByCount) takes the whole pause only in a deploy with surge,
-    /// or from the second restart on. For the same time, new brokers that may be the surge of a
-    /// deploy get only a tenth of all bundles.
+    /// How long balancing pauses after a broker has handed over its bundles or is gone. The pause
+    /// keeps a rolling restart from moving the same bundles repeatedly.
+    ///
+    /// Each departure restarts the pause, but balancing resumes after 30 times this duration at the
+    /// latest. A broker in a crash loop causes no pause, except in reference mode.
+    ///
+    /// A deploy may start new brokers just before it stops old ones, whose bundles they then
+    /// inherit. So for this long after they join, balancing gives new brokers only about a tenth of
+    /// all bundles, and none once old brokers have begun to leave. This limit does not apply if
+    /// they replace a lost broker, or enlarge the cluster by more than half.
+    ///
+    /// [`ByCount`](super::ByCount) waits for the whole pause only during such a deploy, or from the
+    /// second restart of a rolling restart on.
     ///
     /// Default: 0 s. Default of a broker: 60 s, which applies if it is given a strategy without a
     /// schedule, and in [`with_pause`](Self::with_pause).

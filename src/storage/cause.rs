@@ -44,8 +44,8 @@ fn store(path: &Path, error: &io::Error, mark: u32) {
     }
 }
 
-/// Returns an I/O error for a message about `path`: with the OS error code that was remembered for
-/// this path and kind, or else with the kind alone.
+/// Rebuilds an I/O error about `path`, for use in an error message. The error describes the OS
+/// error code if one was [remembered](remember) for this path and kind, and otherwise only `kind`.
 pub(crate) fn cause(path: &Path, kind: ErrorKind) -> io::Error {
     let (slot, tag) = locate(path, kind);
     let stored = slot.load(Ordering::Relaxed);

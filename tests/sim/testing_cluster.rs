@@ -468,7 +468,7 @@ fn closing_broker_hands_over_and_impossible_commands_are_refused() {
     assert_eq!(lost, Err(CommandError::Closed));
 }
 
-/// The same seed and the same calls give the same run. Another seed gives another run.
+/// Two runs with equal seeds and calls are identical, and a different seed changes the run.
 #[test]
 fn run_is_determined_by_its_seed() {
     let run = |seed: u64| {

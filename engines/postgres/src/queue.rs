@@ -1,31 +1,46 @@
-//! The order in which callers get the connections of a pool.
+//! Decides the order in which callers get the connections of a pool. [`Queue`] states the rules,
+//! and these notes give the reasons. A *flush* is a transaction that writes cached data, usually
+//! from a `release` hook.
 //!
-//! If hooks always went first, requests would be refused on bundles that do not move, and outlast
-//! `request_grace` on those that do. Connections that were reserved for hooks would be idle most of
-//! the time, and too few in a drain. So both get shares. These are counted in connections and not
-//! in turns, because slow callers would otherwise end up with nearly all of them. The library marks
-//! the thread that is calling or polling a hook, so programs need no separate method for their
-//! hooks.
+//! # Hooks and requests share the pool
 //!
-//! A timeout on each wait would fail the tail of a harmless burst, and no limit would let the queue
-//! grow forever. The age of the oldest waiter separates the two: a burst has arrived before the
-//! queue is old.
+//! If hooks always went first, requests would be refused on bundles that do not move, and would
+//! exceed `request_grace` on those that do. If some connections were reserved for hooks, they would
+//! be idle most of the time, yet too few during a drain. So each [`Priority`] gets an equal share.
+//! A share counts the connections held, because with equal turns slow callers would end up holding
+//! nearly all of them.
 //!
-//! If an overloaded group did not yield to releases, its backlog would keep half of the pool until
-//! the deadline of `close`, for answers that are late anyway. Letting a flush go first once it has
-//! itself waited that long helps less, and would also starve a light load.
+//! The library marks the thread that is calling or polling a hook. The pool reads that mark, so
+//! programs can use the same methods in hooks and in requests.
 //!
-//! The share of requests ends with the last served bundle, because other work, such as reads that
-//! any broker answers, would halve the rate of flushes until the deadline. Their one remaining
-//! connection is for a health check. If a request has outlasted its grace, those that were queued
-//! before its flush keep their share, because it may still write to a cache. A `FencedStore` that
-//! has claimed no bundle for `acquire` or `activate` cannot tell what is served, so its shares stay
-//! equal. A bundle whose `Served` the program still holds counts as served until its `release`
-//! calls `begin`.
+//! # Overload
 //!
-//! A flush must not overtake the transactions of its own bundle, because one of them could then
-//! overwrite it with older data. But waiting for a lasting backlog would put it behind the overload
-//! again. Running only the oldest is enough for a periodic flush, and the others have outlasted
+//! A timeout on each wait would fail the last requests of a harmless burst, but without any limit
+//! the queue could grow forever. So the queue counts as overloaded only once its oldest waiter has
+//! waited for the timeout. By then, all requests of a short burst have already joined it.
+//!
+//! An overloaded priority yields to `release` hooks. Otherwise its backlog would occupy half of the
+//! pool until the deadline of `close`, to produce responses that are late anyway. An alternative is
+//! to let a flush go first once the flush itself has waited for the timeout. That helps less, and
+//! would starve requests even when there are few.
+//!
+//! # When no bundle is served any more
+//!
+//! Requests then yield to `release` hooks, and keep only one connection, for health checks.
+//! Otherwise work that needs no bundle, such as reads that any broker answers, would halve the rate
+//! of flushes until the deadline. Requests that were queued before the last flush keep their share,
+//! because one that has exceeded `request_grace` may still write to a cache.
+//!
+//! While the program holds a bundle's `Served`, the bundle counts as served until its `release`
+//! hook calls `begin`. A `FencedStore` that has claimed no bundle for `acquire` or `activate`
+//! cannot tell which bundles are served, so its shares stay equal.
+//!
+//! # A flush and earlier transactions of its bundle
+//!
+//! An earlier transaction must not run after the flush of `release`, which it could overwrite with
+//! older data. So the flush lets those transactions go first, but only until the oldest has waited
+//! for the timeout, or an overload would delay the flush after all. The oldest transaction then
+//! stays ahead, because it may be a periodic flush. The others are refused; they have exceeded
 //! `request_grace` by then.
 
 use deedbook::clock::{BootClock, Clock, Tick};

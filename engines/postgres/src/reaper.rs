@@ -1,19 +1,21 @@
-//! Terminates the backends of connections that were closed without a confirmed end of their
-//! transaction.
+//! Terminates the server process (*backend*) of a connection that was closed before the server
+//! confirmed the end of its transaction. The server may never learn of the close, and the backend
+//! would then keep its locks for hours.
 //!
-//! The server may never hear that such a connection was closed, and would keep its locks for hours.
+//! # Finding the backend
 //!
-//! On a direct connection, or through a TCP proxy, the backend's process ID and start time identify
-//! it. A pooler gives that backend to other clients, so each transaction there takes an advisory
-//! lock whose key belongs to its connection. The client chooses the key, so it also finds a
-//! transaction whose `BEGIN` got no answer. A unique `application_name` would cover unguarded
+//! On a direct connection, or through a TCP proxy, a backend is identified by its process ID and
+//! start time. A pooler shares each backend among clients, so there a transaction takes an advisory
+//! lock whose key identifies its connection. The client chooses the key, so it can find the
+//! transaction even if `BEGIN` got no answer. A unique `application_name` would identify unfenced
 //! transactions too, but PgBouncer would need a round trip to set it, and operators filter by that
 //! name.
 //!
-//! A connection counts as direct if the process ID that was announced at the login is that of its
-//! backend. The test for `LISTEN` and for the prepared guard is weaker, because a mistake there
-//! ends nobody's transaction. PostgreSQL cannot find and signal a backend atomically. As with a
-//! claim, one that a pooler reassigns within that statement is terminated wrongly.
+//! A connection counts as direct if the process ID that the server announced at login matches that
+//! of its backend. A weaker test decides whether to use `LISTEN` and a prepared statement for the
+//! fencing check, because a mistake there cannot terminate another client's transaction.
+//!
+//! # When a backend is terminated
 //!
 //! | connection | what it can hold once its client is gone | when its backend is terminated |
 //! | --- | --- | --- |
@@ -22,19 +24,26 @@
 //! | appends, membership, writes of snapshots, schema upgrades, recovery | their locks until the commit, which needs no client | when it waits for its client |
 //! | reads of the log, snapshots, members and load reports | read locks and a snapshot, while the result does not fit into the send buffer | when it waits for its client |
 //!
-//! The command makes only the calls of the last two rows. A process that has exited terminates
-//! nothing, so these connections always give the server their `tcp_user_timeout`.
+//! The `deedbook` command makes only the calls in the last two rows. It cannot terminate backends
+//! after it has exited, so connections for these calls always set `tcp_user_timeout` on the server.
 //!
-//! A closed connection of the first two rows keeps its place in the pool until its backend is gone,
-//! or the server refuses to be asked. After a fixed time, dead connections would either block the
-//! pool for too long, or pile up on a stalled server.
+//! A closed connection in the first two rows counts towards the size of its pool until its backend
+//! is gone, or until the server refuses the reaper's connection or query. A fixed delay would
+//! either block the pool for too long, or let backends pile up on a stalled server.
 //!
-//! The backend of a connection that is only silent is terminated early once another login has
-//! succeeded, because on a full server it may be the last one. If it cannot be found or terminated,
-//! only cancel requests end its statement, so it gets them for 30 seconds.
+//! If a connection is still open but does not answer a rollback, its backend is terminated early
+//! only after another login has succeeded. On a full server, the connection might otherwise be
+//! impossible to replace. If the backend cannot be found or terminated, only a cancel request can
+//! end its statement, so the client keeps sending those for 30 seconds.
 //!
-//! A connection that dies between its login and the answer to its first query is never terminated,
-//! because its backend is not known yet. It holds no locks.
+//! # Limits
+//!
+//! PostgreSQL cannot find and signal a backend atomically. If a pooler gives the backend to another
+//! client between those steps, that client's transaction is terminated by mistake. Claiming a
+//! bundle has the same race.
+//!
+//! If a connection breaks between its login and the answer to its first query, its backend is not
+//! known yet, and is never terminated. Such a backend holds no locks.
 
 use crate::backend::{self, Backend};
 use crate::connector::{Connector, Open};

@@ -263,8 +263,8 @@ impl SegmentReader {
         Ok(rest)
     }
 
-    /// Returns the file offset of a later frame that proves that the bytes at the current offset
-    /// were once durable.
+    /// Searches the rest of the segment for a frame that was written after a sync, and returns its
+    /// file offset. Such a frame proves that the bytes at the current offset were once durable.
     pub(super) fn find_synced_frame(&self) -> Result<Option<u64>, ReadError> {
         let rest = self.read_rest()?;
         Ok(frame::find_synced_frame(&rest, self.address())

@@ -82,8 +82,9 @@ impl<'a> IdleSpread<'a> {
         spread
     }
 
-    /// Rejects the move of an idle bundle, unless the destination has few of them, as a new broker
-    /// does, or the source needs the relief. `headroom` is the number of points by which the source
+    /// Rejects a move that would concentrate idle bundles on the destination. The move is allowed
+    /// if the destination has few idle bundles, as a new broker does, or if the source's idle
+    /// bundles add up to a significant load. `headroom` is the number of points by which the source
     /// is below its limit.
     pub(in crate::planner) fn check(
         &self,

@@ -76,8 +76,8 @@ pub(crate) struct Machine {
     leadership: Option<Leadership>,
     /// The bundles that this broker hands over while it closes.
     outgoing: OutgoingBundles,
-    /// Whether this closing broker has recorded that the brokers that closed before it are not to
-    /// blame for their unread assignments.
+    /// Whether this broker has called `exempt_closed_brokers` during its shutdown. That call keeps
+    /// assignments to brokers that had already closed from being counted as crashes.
     has_exempted_closed_brokers: bool,
     /// How many health checks in a row have failed.
     failed_checks: u32,

@@ -278,8 +278,9 @@ impl Batch {
 mod tests {
     use super::*;
 
-    /// The limit after a batch of pauses of 900 ms. The arguments are the times of their first
-    /// entries, and of the entry of a move that starts in between, in milliseconds.
+    /// Returns the limit on concurrent moves after a batch of moves that take 900 ms each. Their
+    /// first log entries arrive after `round_trip` ms. One more move starts during the batch, and
+    /// its first entry takes `later_round_trip` ms.
     fn limit_after(round_trip: u64, later_round_trip: u64) -> usize {
         let at = |millis| Tick::ZERO.after(Duration::from_millis(millis));
         let owner = BrokerId::new("owner").unwrap();

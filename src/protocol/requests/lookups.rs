@@ -172,9 +172,12 @@ pub(crate) fn served_at(
     matches!(answer, Answer::Served { .. }).then_some(answer)
 }
 
-/// The broker that serves a bundle, according to its row. `None` while the bundle is in flight or
-/// its owner is dead. This broker names itself only when [`Holdings::is_mine`] would, and `clock`
-/// is read only for that.
+/// Answers a lookup from the bundle's row, with the broker that serves it, or with
+/// [`Answer::Nobody`] if it is free, being unloaded or deleted. Returns `None` while the bundle is
+/// on its way to an owner, or its owner is dead.
+///
+/// The answer names this broker only if [`Holdings::is_mine`] would be true. `clock` is called only
+/// in that check, to see whether the lease is still valid.
 fn server_of(
     view: &BrokerView,
     holdings: &Holdings,

@@ -52,8 +52,9 @@ impl Outage {
         }
     }
 
-    /// Records that a session has ended. Unless an outage can explain that, the takeover will not
-    /// wait for its broker to reconnect.
+    /// Records that the log or a member list shows the end of a session. Unless an outage can
+    /// explain the end, the takeover skips the wait for a reconnect. The wait that follows a
+    /// [refused session](Self::on_session_refused) still applies.
     pub(crate) fn on_session_end(&mut self, now: Tick, config: &Config, session: SessionToken) {
         // A live broker always has this much of its lease left when an outage begins.
         let lease_left = config.certain_for().saturating_sub(config.renew_interval());

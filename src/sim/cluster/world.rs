@@ -94,7 +94,7 @@ impl Placements {
 #[derive(Debug)]
 pub(super) struct Upgrade {
     /// The protocol version that upgraded brokers announce. With `None`, they announce version 1
-    /// and behave like those of `Channel::builder`.
+    /// and keep the legacy behaviour of a broker that is started with `Channel::builder`.
     pub(super) rules: Option<u32>,
     /// The interval between upgrades of brokers; `None` if there is no upgrade.
     pub(super) every: Option<Span>,

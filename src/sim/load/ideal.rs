@@ -73,7 +73,7 @@ impl LoadModel {
 }
 
 impl Capacity {
-    /// Adds the load of a bundle that cannot move to the broker's idle usage.
+    /// Counts an immovable bundle's load as part of the broker's idle usage.
     fn pin(&mut self, bundle: &PerResource) {
         self.idle.resize(self.slope.len(), 0.0);
         for ((idle, slope), amount) in self.idle.iter_mut().zip(&self.slope).zip(bundle) {

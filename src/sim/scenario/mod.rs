@@ -68,10 +68,13 @@ pub struct Rounds {
     pub interval: Duration,
     /// The maximum number of rounds. Default: 120.
     pub max: u32,
-    /// The number of consecutive rounds without a move, split or event after which the run ends
-    /// early. The run continues if an event is still to come, the load varies over time, or the
-    /// strategy is still waiting to see whether an imbalance lasts. Default: 10, two more than a
-    /// difference over the low threshold has to last.
+    /// The run ends early after this many consecutive rounds without a move, split or event.
+    ///
+    /// The run does not end early while an event is still to come, the load varies over time, or
+    /// the strategy is waiting to see whether an imbalance lasts.
+    ///
+    /// Default: 10, which exceeds the 8 rounds that the `avg` strategy waits by default before it
+    /// corrects a small imbalance.
     pub quiet: u32,
 }
 

@@ -8,7 +8,8 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A bundle's amount of the metric `load`.
+/// A bundle's load, as its broker reports it in the metric named `load`. The unit is CPU cores if
+/// `is_cpu` is set, and unknown otherwise.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(transparent)]
 pub(super) struct BundleLoad {

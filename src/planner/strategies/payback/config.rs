@@ -15,10 +15,12 @@ use std::time::Duration;
 /// the hottest broker's.
 const SHARE_OF_HOTTEST_MAX: f64 = 0.75;
 
-/// The default of `history_ratio`, which stands for "not set" and selects the 20-minute average.
-/// The field cannot become optional without breaking programs, and earlier releases would refuse a
-/// marker such as -1. The value is harmless if taken literally: with one round per minute, it gives
-/// the same average.
+/// The default of [`Config::history_ratio`]. This exact value means "not set": load is then
+/// averaged over 20 minutes, whatever the interval between rounds.
+///
+/// An `Option` would break existing programs, and earlier releases would reject a marker such as
+/// -1. A release that uses this value as an ordinary ratio gets the same 20-minute average, if it
+/// runs one round per minute.
 const HISTORY_BY_TIME: f64 = 0.9512;
 
 /// The settings of the payback strategy.

@@ -121,8 +121,9 @@ impl MemberHistory {
         unstable.map(|(broker, _)| broker.clone()).collect()
     }
 
-    /// Returns a broker whose crash loop has begun, changed or ended without the table showing it.
-    /// The duration is its longest recent session, or `None` if the loop has ended.
+    /// Finds a broker whose observed crash loop differs from what the table records. Returns the
+    /// broker and the length of its longest recent session. The length is `None` if the crash loop
+    /// has ended.
     pub(crate) fn unrecorded(&self) -> Option<(&BrokerId, Option<Duration>)> {
         let brokers = self.brokers.keys().chain(self.recorded.keys());
         let mut verdicts = brokers.map(|broker| (broker, self.crash_loop(broker)));

@@ -1,5 +1,5 @@
-//! The same work at 1, 10 and 100 times the size. If nothing grows faster than the work, the rate
-//! stays. Whole clusters go through the [`events`] of their life at two sizes.
+//! Measures each workload at 1, 10 and 100 times its size. The rate stays constant if the cost
+//! grows linearly. Whole clusters go through their lifecycle [`events`] at two sizes.
 
 pub(in crate::compare) mod events;
 pub(super) mod lifecycle;

@@ -1,4 +1,4 @@
-//! The same work for every channel.
+//! Runs an identical workload on each of the compared channels.
 
 use crate::compare::{Figure, Unit};
 use std::thread;
