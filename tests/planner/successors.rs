@@ -296,3 +296,25 @@ fn takeover_is_shared_by_all_empty_brokers() {
         }
     }
 }
+
+/// The new broker that got least of the first takeover must not get all of the next one on top.
+#[test]
+fn takeovers_of_several_brokers_are_shared_by_all_empty_brokers() {
+    for strategy in BY_LOAD {
+        let bundles = (0..6 * 31).map(|n| (10.0, n % 6));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 10, 1, bundles);
+        cluster.base_loads.clear();
+        cluster.report();
+        let dead = [0, 1].map(node);
+        cluster
+            .capacities
+            .retain(|broker, _| !dead.contains(broker));
+        for broker in &dead {
+            for (bundle, rate) in cluster.owned_by(broker) {
+                cluster.placement.observe_takeover(&bundle);
+                cluster.place(bundle, rate);
+            }
+        }
+        assert_even(&cluster.loads()[4..], strategy.name());
+    }
+}

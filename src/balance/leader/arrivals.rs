@@ -7,9 +7,9 @@
 //!
 //! Short-lived bundles keep arriving, and can be gone before any report lists them. So the count of
 //! omitted bundles is capped at the broker's growth: its current number of bundles minus the
-//! highest number that its session had in any earlier round. Comparing with only the previous round
-//! would exclude the broker again for each wave of such bundles, and `avg` acts only on an
-//! imbalance that it sees in consecutive rounds.
+//! higher number that its session had in the last two rounds. Comparing with only the previous
+//! round could exclude the broker in every other round, and `avg` acts only on an imbalance that it
+//! sees in consecutive rounds.
 //!
 //! A broker that really is empty gets every new bundle, and the balancer must still fill it. So a
 //! broker is excluded only if the count also exceeds half of the average number of bundles per
@@ -18,41 +18,39 @@
 //! # Limits
 //!
 //! - A broker that normally has less than that half, such as one of a small service, can seem empty.
-//! - A broker that loses most of its bundles and gets others in the same session can seem empty,
+//! - A broker that loses most of its bundles and gets others within two rounds can seem empty,
 //!   until its report lists them.
 
 use crate::balance::LoadView;
 use crate::ids::{Holder, Position};
 use crate::table::Table;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// What a leader remembers of the earlier rounds of its term, to recognise arrivals.
 #[derive(Debug)]
 pub(super) struct EarlierRounds {
     /// The table's next position at the previous round.
     position: Position,
-    /// The most bundles that each session has held in any round.
-    most_held: BTreeMap<Holder, usize>,
+    /// How many bundles each session held in the previous round.
+    held: BTreeMap<Holder, usize>,
+    /// How many bundles each session held in the round before the previous one.
+    held_before: BTreeMap<Holder, usize>,
 }
 
 impl EarlierRounds {
-    /// Adds a round to the `earlier` ones, and forgets the sessions that have neither bundles nor a
-    /// report in it.
-    pub(super) fn with_round(earlier: Option<Self>, table: &Table, view: &LoadView) -> Self {
-        let earlier = earlier.map(|it| it.most_held).unwrap_or_default();
-        let held = table.holders().map(|holder| {
-            let most = earlier.get(holder).copied().unwrap_or(0);
-            (holder.clone(), most.max(table.held_by(holder).count()))
-        });
-        let mut most_held = BTreeMap::from_iter(held);
-        let holding = BTreeSet::from_iter(table.holders().map(|holder| &holder.broker));
-        most_held.extend(earlier.into_iter().filter(|(Holder { broker, .. }, _)| {
-            !holding.contains(broker) && view.load.brokers.contains_key(broker)
-        }));
+    /// Adds a round in which the leader has read `table` to the `earlier` ones.
+    pub(super) fn with_round(earlier: Option<Self>, table: &Table) -> Self {
+        let count = |holder: &Holder| (holder.clone(), table.held_by(holder).count());
         Self {
             position: table.next(),
-            most_held,
+            held: table.holders().map(count).collect(),
+            held_before: earlier.map(|it| it.held).unwrap_or_default(),
         }
+    }
+
+    fn most_held(&self, holder: &Holder) -> usize {
+        let most = self.held.get(holder).max(self.held_before.get(holder));
+        most.copied().unwrap_or(0)
     }
 }
 
@@ -83,7 +81,7 @@ pub(super) fn exclude_outdated_reports(
                 && !load.recently_moved.contains(bundle);
             omitted += usize::from(is_omitted);
         }
-        let gained = held.saturating_sub(earlier.most_held.get(holder).copied().unwrap_or(0));
+        let gained = held.saturating_sub(earlier.most_held(holder));
         if 2 * omitted.min(gained) > held.max(usual) {
             load.brokers.remove(&holder.broker);
             view.stale.push(holder.broker.clone());

@@ -99,7 +99,7 @@ pub struct LeaderBalancer {
     epoch: Option<Epoch>,
     next: Tick,
     last: Option<Round>,
-    /// What the brokers held in the rounds of this term, or `None` before the first round.
+    /// What the brokers held in the last rounds of this term, or `None` before the first round.
     earlier_rounds: Option<EarlierRounds>,
     pub(crate) reports: RecentReports<MoveReport>,
     /// The number of ended moves, by outcome.
@@ -356,7 +356,7 @@ impl LeaderBalancer {
     pub fn begin(&mut self, now: Tick, table: &Table, view: LoadView, plan: Plan) {
         let Some(epoch) = self.epoch else { return };
         let earlier = self.earlier_rounds.take();
-        self.earlier_rounds = Some(EarlierRounds::with_round(earlier, table, &view));
+        self.earlier_rounds = Some(EarlierRounds::with_round(earlier, table));
         let splitter = self.splitter.as_mut();
         let profiles = &self.balancer.context().profiles;
         let splits = splitter.map(|one| one.round_with(table, view.load, profiles, Topics::new()));

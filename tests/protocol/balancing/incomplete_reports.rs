@@ -55,6 +55,28 @@ fn broker_whose_bundles_have_just_arrived_does_not_seem_empty() {
 }
 
 #[test]
+fn broker_that_is_refilled_minutes_after_a_deletion_does_not_seem_empty() {
+    let owners = NAMES.repeat(8);
+    let mut cluster = owned_by(&NAMES, &owners);
+    let mut balancer = LeaderBalancer::from(Strategy::Payback);
+    round(&mut cluster, &mut balancer, reports(&owners, &NAMES));
+    let delete = Request::DeleteNamespace {
+        namespace: namespace(),
+        expected: None,
+    };
+    answer(&mut cluster, "c", delete);
+    for _ in 0..2 {
+        cluster.advance(seconds(61)).unwrap();
+        round(&mut cluster, &mut balancer, reports(&[], &NAMES));
+    }
+
+    let mut cluster = own(cluster, &owners);
+    cluster.advance(seconds(61)).unwrap();
+    round(&mut cluster, &mut balancer, reports(&owners, &["a", "b"]));
+    assert_eq!(balancer.last().unwrap().stale, [broker("c")]);
+}
+
+#[test]
 fn broker_that_never_lists_its_bundles_is_still_filled() {
     let rounds = rounds(&["a", "b"], 4);
     assert_eq!(rounds[1].1, 3);

@@ -97,9 +97,7 @@ impl<'a> Choice<'a> {
                 && it.preference >= coldest.preference
                 && it.account.limited_points_with(self.expected.amounts) <= self.limit_points
         }));
-        let is_takeover = self.ledger.takeover.as_ref() == Some(self.bundle);
-        if able.is_empty() || is_takeover && able.len() > 1 || self.ledger.is_growing(cohort, pool)
-        {
+        if able.is_empty() || self.ledger.has_surplus_brokers(self.bundle, cohort, pool) {
             return None;
         }
         keep_least(&mut able, |it| -(cohort.bundles_on(it.broker) as f64));

@@ -12,7 +12,7 @@
 //! - The cluster has more new brokers than old ones. Both counts ignore the handovers since the
 //!   last reports, so that all brokers of a deploy come to the same result. Otherwise a broker with
 //!   a part of the first cohort could become the successor of the second one too.
-//! - The owner has crashed, and several brokers could succeed it. Its bundles are unserved, and
+//! - The owner has crashed, and there are several new brokers. Its bundles are unserved, and
 //!   several brokers open them sooner than one.
 //!
 //! # Limits
@@ -22,6 +22,10 @@
 //!   includes successors that have reported their load, the brokers of other services, and departed
 //!   brokers until their reports expire. If the new brokers never outnumber them, the surplus ones
 //!   wait for the balancer.
+//! - An old broker that is nearly idle counts as new, so replacing all brokers at once can look like
+//!   growth, and go by load.
+//! - If a broker crashes while all are being replaced at once, each new broker gets a part of its
+//!   bundles. All but one then get a cohort too, and that one waits for the balancer.
 //! - If a large cluster grows by one broker, the errors of the estimates can outweigh that broker.
 //! - A round just before the first departure can give a new broker too much load to be a successor.
 //! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.

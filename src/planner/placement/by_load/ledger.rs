@@ -123,10 +123,12 @@ impl Ledger {
         }
     }
 
-    /// Returns whether `pool` has more new brokers than the cluster has old ones to replace. Some
-    /// new brokers would then succeed nobody, whichever brokers leave after that of `cohort`.
-    pub(super) fn is_growing<'a>(
+    /// Returns whether `pool` has more new brokers than there are old ones to replace, so that some
+    /// would stay empty beside a successor. In a deploy, any old broker may leave next. A takeover
+    /// of `bundle` replaces only its dead owner.
+    pub(super) fn has_surplus_brokers<'a>(
         &self,
+        bundle: &BundleId,
         cohort: &Cohort,
         pool: impl Iterator<Item = &'a BrokerId>,
     ) -> bool {
@@ -135,6 +137,9 @@ impl Ledger {
         let new = BTreeSet::from_iter(new);
         if new.len() <= 1 {
             return false;
+        }
+        if self.takeover.as_ref() == Some(bundle) {
+            return true;
         }
         // A broker that has handed over its cohort and restarted is both old and new.
         let others = self.accounts.known.keys().filter(|it| !new.contains(it));
