@@ -280,7 +280,7 @@ fn first_load_report_of_a_leader_is_awaited_for_a_few_minutes_only() {
     wait_until_leader(&a);
     let profiles = || cluster.loads().profiles();
     until(|| !Health::of_members(&profiles(), &a.members()).is_empty());
-    let session = a.members().leader().unwrap().session;
+    let session = *a.members().sessions().keys().next().unwrap();
     let is_awaited = || is_load_report_awaited(&profiles(), &name("a"), session);
     for _ in 0..3 {
         assert!(is_awaited());

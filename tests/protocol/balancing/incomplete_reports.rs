@@ -131,7 +131,7 @@ fn assert_balances_beside_short_lived_bundles(period: usize) {
     let mut left_out = Vec::new();
     for index in 0..3 {
         cluster.advance(seconds(60)).unwrap();
-        let namespace = Namespace::new(&format!("rooms/{index}")).unwrap();
+        let namespace = Namespace::new(format!("rooms/{index}")).unwrap();
         let cuts = deedbook::Cuts::bundles(48).unwrap();
         let create = Request::CreateNamespace {
             namespace: namespace.clone(),
