@@ -152,7 +152,7 @@ pub use pulsar::reports;
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-/// So are those of the manual.
+/// Runs the examples of the manual as doctests.
 #[cfg(doctest)]
 mod manual {
     #[doc = include_str!("../docs/embedding.md")]

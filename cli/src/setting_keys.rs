@@ -7,12 +7,14 @@ use serde_json::Value;
 /// The reason for an unknown key.
 pub(crate) const NO_SUCH_SETTING: &str = "there is no such setting";
 
-/// The keys of a strategy as the end of an error message, if the reason is an unknown key.
+/// Returns a suffix for an error message that lists the setting keys of `strategy`. The suffix is
+/// empty unless `reason` is [`NO_SUCH_SETTING`].
 pub(crate) fn strategy_keys(reason: &str, strategy: Strategy) -> String {
     key_list(reason, &strategy.settings(Mode::Safe))
 }
 
-/// Lists the keys of splits as the end of an error message, if the reason is an unknown key.
+/// Returns a suffix for an error message that lists the keys of the split settings. The suffix is
+/// empty unless `reason` is [`NO_SUCH_SETTING`].
 pub(crate) fn split_keys(reason: &str) -> String {
     key_list(reason, &split::Config::default())
 }

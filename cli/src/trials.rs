@@ -125,7 +125,7 @@ pub(crate) fn run_all<T: Send>(
     Ok(done)
 }
 
-/// Executes one run.
+/// Simulates the scenario once, with one variant and one seed.
 fn run_one(
     setup: &Setup,
     variant: &Variant,

@@ -131,7 +131,7 @@ fn reports(
 }
 
 impl<T: Transport> Sender<T> {
-    /// Sends these reports, and then those that were published in the meantime.
+    /// Sends `reports`, and then the load reports that were published in the meantime.
     fn send(self: &Arc<Self>, reports: BTreeMap<BrokerId, LoadReport>) {
         let sender = Arc::downgrade(self);
         self.transport.send(reports).on_answer(move |_| {

@@ -35,8 +35,8 @@ pub enum End {
     /// for](EventLog::prepare_snapshot) a later position for the snapshot, read on to that
     /// position.
     CaughtUp,
-    /// Stop as soon as the next position to read is this one or a later one, or at the end of the
-    /// log if that comes earlier.
+    /// Stop as soon as the next position to read is at or after the given position, or at the end
+    /// of the log if that comes earlier.
     At(Position),
 }
 

@@ -68,7 +68,8 @@ impl Run {
         self.changes.clear();
     }
 
-    /// The entries, with the names of their segment.
+    /// Returns a view of the run's entries. `names` are the broker and bundle names of the run's
+    /// segment.
     pub(super) fn entries<'a>(&'a self, names: Names<'a>) -> Entries<'a> {
         Entries {
             segment: self.segment,

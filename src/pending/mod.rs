@@ -65,7 +65,7 @@ pub(crate) fn channel_blocked_by<T>(lock: LockId) -> (Completer<T>, Pending<T>) 
     channel_with(None, Some(lock))
 }
 
-/// Like [`channel`]. Threads that wait for the result may drive the work that produces it.
+/// Creates a [`channel`] whose waiting threads may drive `work`, which produces the result.
 pub(crate) fn driven_channel<T>(work: Arc<dyn SharedWork>) -> (Completer<T>, Pending<T>) {
     channel_with(Some(work), None)
 }

@@ -273,7 +273,8 @@ impl MemoryLimit {
         self.0.usage.force_reserve(bytes);
     }
 
-    /// Releases memory, and wakes the waiters that get it.
+    /// Releases `bytes` of reserved memory, and wakes the waiters whose reservations can now be
+    /// granted.
     pub(super) fn release(&self, bytes: u64) {
         self.0.usage.release(bytes);
         // A waiter first counts itself and then checks for memory; this method does both in the

@@ -16,7 +16,8 @@ use std::time::Duration;
 pub(super) trait TakeMode<T> {
     type Output;
 
-    /// Whether a take would not wait: there is enough, or the queue is closed.
+    /// Returns whether a consumer can take without waiting, because an item or a batch is ready or
+    /// the queue is closed.
     fn is_ready(state: &QueueState<T>) -> bool;
 
     /// Takes an item or a batch.

@@ -52,7 +52,7 @@ struct State {
     leases: BTreeMap<SessionToken, Tick>,
     /// The protocol version and the metadata that each live session has announced.
     announced: BTreeMap<SessionToken, (u32, String)>,
-    /// How sessions ended, and when to forget that.
+    /// For each ended session, how it ended, and the time at which the registry forgets it.
     ended: BTreeMap<SessionToken, (SessionEnd, Tick)>,
 }
 

@@ -86,7 +86,7 @@ impl Default for Registration {
 }
 
 impl Registration {
-    /// Creates the registration of a broker that supports protocol versions up to this one.
+    /// Creates the registration of a broker that supports protocol versions up to `rules`.
     #[doc(alias = "with_protocol_version")]
     #[must_use]
     pub const fn knowing(rules: u32) -> Self {

@@ -75,7 +75,8 @@ impl<'a> Destination<'a> {
         matches!(self, Self::Probe | Self::Opening)
     }
 
-    /// The broker, unless the name is reserved.
+    /// Returns the broker that this destination names, or `None` for a reserved name such as that
+    /// of a probe or a suspension.
     #[must_use]
     pub const fn broker(self) -> Option<&'a BrokerId> {
         match self {

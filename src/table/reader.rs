@@ -39,7 +39,7 @@ pub enum ReaderEvent {
     },
     /// The reader has read everything that was in the log at the time of its request.
     CaughtUp {
-        /// The next position to read is this one or a later one.
+        /// A lower bound for the next position to read.
         next: Position,
     },
 }

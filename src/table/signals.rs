@@ -53,7 +53,7 @@ pub(crate) enum SessionSignal {
     /// The session is drained, but serves what no other broker can. Closing brokers and guests have
     /// the same draining mark in the registry, and do not set this signal.
     Standby,
-    /// All sessions up to this one were removed from the table's metadata.
+    /// All sessions up to the one that the signal names were removed from the table's metadata.
     Forgotten,
 }
 

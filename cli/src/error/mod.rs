@@ -71,7 +71,7 @@ pub enum Error {
     TooLarge {
         /// The file that exceeds the limit.
         path: PathBuf,
-        /// The maximum size of such a file, in bytes.
+        /// The size limit that the file exceeds, in bytes.
         bytes_max: u64,
     },
     /// A file is not a valid load report.

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 /// The greatest number of bundles with which a namespace is created.
 const BUNDLES_PER_NAMESPACE: u64 = 1_000;
 
-/// One in this many changes of an owned bundle splits it.
+/// The odds of a split: one in this many generated changes of an owned bundle is a split.
 const ONE_SPLITS_IN: u64 = 64;
 
 /// One in this many changes of an owned bundle unloads it without a destination.

@@ -91,7 +91,7 @@ pub(crate) fn moments(directory: &Path) -> Result<(Vec<PathBuf>, Option<String>)
     Ok((directories, skipped))
 }
 
-/// Compares names by their texts and numbers in turn, so that `9` comes before `10`.
+/// Compares file names in natural order: digits compare as numbers, so `9` comes before `10`.
 fn by_name(a: &Path, b: &Path) -> Ordering {
     let names = [a, b].map(|path| path.file_name().unwrap_or_default().to_string_lossy());
     let [first, second] = &names;

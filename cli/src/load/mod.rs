@@ -45,7 +45,7 @@ const VALUES_MAX: usize = 5;
 #[derive(Debug, Default)]
 pub(crate) struct Reports {
     readings: Vec<Reading>,
-    /// The load as brokers smooth it, if they publish it.
+    /// The smoothed load of each broker that publishes smoothed values.
     smoothed: BTreeMap<BrokerId, Smoothed>,
     /// Which files were not read, which reports do not count, and which values are unreadable.
     pub(crate) warnings: Vec<String>,

@@ -101,7 +101,7 @@ impl Preview {
         (0..self.rows).map(key).collect::<HashSet<_>>().len()
     }
 
-    /// Returns whether these columns together identify the rows. Up to 10 % of duplicates are
+    /// Returns whether `columns` together identify the rows. Up to 10 % of duplicates are
     /// tolerated, so that they can be reported later with their line numbers.
     pub(super) fn is_key(&self, columns: &[&Column]) -> bool {
         self.combinations(columns) * 10 >= self.rows * 9

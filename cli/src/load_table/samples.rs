@@ -56,8 +56,8 @@ pub(super) struct Sample {
 struct RawSeries {
     name: String,
     samples: Vec<RawSample>,
-    /// The separator of each sample's load. Inside [`RawSample`], padding would make it take eight
-    /// times the memory.
+    /// For each sample, the [`Separator`] in the text of its load, such as the comma in `1,234`. As
+    /// a field of [`RawSample`], a separator would take eight times the memory because of padding.
     separators: Vec<Separator>,
 }
 

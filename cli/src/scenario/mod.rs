@@ -199,7 +199,7 @@ impl Loaded {
     }
 }
 
-/// A scenario file.
+/// The content of a scenario file, as deserialized.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {

@@ -47,7 +47,7 @@ pub(crate) fn paragraph(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::
     Ok(())
 }
 
-/// Displays notes; in a summary only the first ones.
+/// Displays a list of notes. A summary shows only the first notes.
 pub(crate) struct Notes<'a>(pub(crate) &'a [String], pub(crate) Details);
 
 impl fmt::Display for Notes<'_> {
@@ -150,7 +150,7 @@ pub(crate) fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
 
-/// The items, with a separator between them.
+/// Joins `items` into one string, with the separator `by` between them.
 pub(crate) fn joined(items: impl IntoIterator<Item = impl fmt::Display>, by: &str) -> String {
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(by)
 }

@@ -56,7 +56,7 @@ impl Plot {
         self.events.push((round, text));
     }
 
-    /// The highest value.
+    /// Returns the value at the top of the plot's scale.
     pub(crate) const fn top(&self) -> f64 {
         self.top
     }

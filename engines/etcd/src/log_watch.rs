@@ -60,7 +60,8 @@ struct Check {
     progress_due: Instant,
 }
 
-/// The revision that a watch must reach. The cluster's revision was no higher at `requested_at`.
+/// The etcd revision that the watch must reach to have seen everything that was written before
+/// `requested_at`.
 #[derive(Clone, Copy)]
 struct Target {
     revision: i64,

@@ -266,8 +266,8 @@ impl Publication {
             .map_err(self.error_mapper())
     }
 
-    /// Removes the blocks of lower horizons and of other attempts at this one. Blocks of higher
-    /// horizons may still be in progress.
+    /// Removes the snapshot blocks of lower horizons, and those of other attempts at the published
+    /// horizon. Blocks of higher horizons may still be in progress.
     async fn delete_obsolete_blocks(&self, attempt: u64) -> Result<(), Fault> {
         let range = |from: String, end: String| {
             TxnOp::delete(from, Some(DeleteOptions::new().with_range(end)))

@@ -8,7 +8,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::CancelToken;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-/// In a cancel request, the process ID follows this number.
+/// The code that identifies a cancel request in PostgreSQL's wire protocol. The process ID follows
+/// it.
 const CANCEL_REQUEST_CODE: [u8; 4] = 80_877_102_u32.to_be_bytes();
 
 /// An SQL expression for the start time of the backend in a row of `pg_stat_activity`, in

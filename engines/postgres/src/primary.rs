@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
-/// After this long without any answer, the server may have vanished.
+/// How long the server may give no answer at all before it is suspected to have vanished.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 
 /// Guards the process-wide map of [`Primary`] states, keyed by hosts and database.

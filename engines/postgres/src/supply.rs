@@ -130,7 +130,8 @@ impl Supply {
         Checkout::Wait(RECHECK)
     }
 
-    /// Repeats a failed attempt to connect in the background, unless it is too early for that.
+    /// Retries a failed connection attempt in the background, if [`RETRY_AFTER`] has passed since
+    /// the failure and no other attempt is running.
     pub(crate) fn reconnect(self: &Arc<Self>) {
         let state = self.state.lock();
         if let Some((_, failed_at)) = state.failure

@@ -19,7 +19,8 @@ pub(in crate::balance) struct CoolDown {
 }
 
 impl CoolDown {
-    /// Uses the strategy's cool-down, or else the configured one.
+    /// Sets the duration of the cool-down to the strategy's own, or to `config.cool_down` if the
+    /// strategy has none.
     pub(super) fn configure(&mut self, shedder: &dyn Shedder, config: &Config) {
         let own = shedder.cool_down();
         self.duration = own.unwrap_or(config.cool_down);

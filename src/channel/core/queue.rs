@@ -67,9 +67,9 @@ impl Message {
 pub(crate) enum Job {
     /// Step the protocol, and then call [`Queue::end_batch`]. No other thread drives until then.
     Drive(Vec<Message>),
-    /// Call these hooks.
+    /// Call the application's hooks.
     Hooks(Vec<HookCall>),
-    /// Continue these hooks, which have been waiting for a claim in storage.
+    /// Continue the hooks that have been waiting for a claim in storage.
     Resume(Vec<Continuation>),
 }
 

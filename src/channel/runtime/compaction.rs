@@ -35,10 +35,10 @@ pub(crate) struct Compaction {
     /// number for the last successful attempt.
     requested_at: u64,
     compacted_at: u64,
-    /// The number of rows in the table when the last attempt began. `compacted_rows` is that number
-    /// for the last successful attempt. The policy uses it in place of the snapshot's row count.
-    /// The two differ if recent history is kept after the snapshot, and that history must not make
-    /// the next compaction due any sooner.
+    /// The number of rows in the table when the last compaction attempt began. A successful attempt
+    /// copies it to `compacted_rows`, which the policy uses in place of the snapshot's row count.
+    /// The two counts differ if recent history is kept after the snapshot, and that history must
+    /// not make the next compaction due any sooner.
     requested_rows: u64,
     compacted_rows: u64,
     /// The number of changes beyond the first in each entry, summed since the last compaction

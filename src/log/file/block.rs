@@ -27,7 +27,7 @@ pub(super) enum NextItem {
     },
     /// The footer's marker. The rest of the footer is not checked yet.
     Footer,
-    /// Neither a block nor a footer, with the reason.
+    /// The next bytes are neither a block nor a footer. The text gives the reason.
     Invalid(&'static str),
 }
 

@@ -58,7 +58,7 @@ pub(super) enum Step {
     Frame(Frame),
     /// Nothing was written here yet.
     Unwritten,
-    /// Not a valid frame at this address, with the reason.
+    /// The bytes at the current address are not a valid frame. The text gives the reason.
     Invalid(&'static str),
 }
 

@@ -37,7 +37,7 @@ const BATCHING_INTERVALS_MAX: u32 = 3;
 pub(crate) struct Departures {
     /// The log position at which each leaving session was marked as draining.
     marks: BTreeMap<SessionToken, Position>,
-    /// The brokers that began to leave before this one, or `None` until this one starts its
+    /// The brokers that began to leave before this broker, or `None` until this broker starts its
     /// handovers.
     earlier: Option<Vec<Holder>>,
     pending: Vec<BundleId>,

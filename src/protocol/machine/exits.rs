@@ -31,7 +31,8 @@ impl Machine {
         }
     }
 
-    /// The session whose exit a request reports, if it is such a request.
+    /// Returns the session whose exit `request` reports, or `None` if `request` does not report an
+    /// exit.
     pub(super) fn exit_reported_by(&self, request: &Change) -> Option<SessionToken> {
         let holder = self.view.table.get(&request.bundle)?.record.holder()?;
         (holder.session == SessionToken::at(request.expected)).then_some(holder.session)

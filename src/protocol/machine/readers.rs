@@ -109,7 +109,7 @@ impl Protocol {
         self.machine.view.members.list()
     }
 
-    /// The epoch, if this broker is the leader.
+    /// Returns the epoch in which this broker leads, or `None` if it is not the leader.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
         self.machine
@@ -118,8 +118,8 @@ impl Protocol {
             .map(|leadership| leadership.epoch)
     }
 
-    /// The epoch, if this broker is the active leader: its first entry is in the log, and it has
-    /// listed the members since.
+    /// Returns the epoch in which this broker leads, if it is the active leader: its first entry is
+    /// in the log, it has listed the members since, and it is not closing.
     #[must_use]
     pub fn acting_epoch(&self) -> Option<Epoch> {
         let leadership = self.machine.leadership.as_ref();
@@ -216,7 +216,8 @@ impl Protocol {
         self.machine.view.config.command_limit
     }
 
-    /// Checks that other brokers may take all bundles of this one.
+    /// Checks that this broker can be drained: other brokers must be allowed to take all its
+    /// bundles.
     pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {
         let view = &self.machine.view;
         drain::check_destinations(&self.machine.destinations, view, &view.me)

@@ -258,8 +258,8 @@ impl Bundles {
     }
 
     /// Returns whether a split, merged or removed bundle that shares keys with `bundle` has yet to
-    /// be released. If so, this one is reconciled again after that. An overdue hook blocks no other
-    /// bundle, once the log reports it.
+    /// be released. If so, `bundle` is reconciled again after that release. An overdue hook stops
+    /// blocking other bundles once the log reports it.
     pub(crate) fn awaits_release(&mut self, bundle: &BundleId) -> bool {
         if self.replaced.is_empty() {
             return false;

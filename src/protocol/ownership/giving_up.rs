@@ -94,8 +94,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Sends an offer that makes no progress to a healthy broker. Offers are checked again with
-    /// each member list.
+    /// Offers a bundle to a healthy broker instead of `offered`, if the current offer makes no
+    /// progress. Offers are checked again with each member list.
     fn redirect(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
         let view = self.view;
         let destinations = &mut *self.destinations;

@@ -34,7 +34,7 @@ struct ReportedCall {
     at: Tick,
 }
 
-/// A running hook.
+/// One call of a hook that has not ended yet.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) bundle: BundleId,

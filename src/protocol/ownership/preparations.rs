@@ -38,7 +38,8 @@ pub(crate) enum Readiness {
 }
 
 impl Cause {
-    /// Starts the timeout of a row's preparations. `targets` is empty if another broker runs them.
+    /// Starts to track the `prepare` hooks that `row` asks for. Their timeout begins at `now`.
+    /// `targets` lists the bundles to prepare, and is empty if another broker runs the hooks.
     pub(super) fn new(now: Tick, row: &Row, targets: FewBundles) -> Self {
         Self {
             version: row.version,

@@ -11,7 +11,8 @@ pub(crate) struct Leaving {
     is_drained: bool,
     /// The session whose drain has ended, until the log shows that.
     pub(crate) undraining: Option<SessionToken>,
-    /// Set while a request to end the drain waits to learn whether there is one.
+    /// The pending check of whether this broker is being drained. A request to end the drain waits
+    /// for its result.
     pub(crate) drain_check: Option<DrainCheck>,
     /// The version of the last `undrain` signal that was obeyed, or was meant for an earlier process.
     pub(crate) undrain_seen: Position,

@@ -108,7 +108,8 @@ impl MemberList {
         self.requests + 1
     }
 
-    /// Asks for a list; `read_to` is how far the table has read. Returns the request's number.
+    /// Asks the registry for the member list, and returns the number of the request. `read_to` is
+    /// the position up to which the table has read the log.
     pub(crate) fn request(&mut self, read_to: Position, output: &mut Output) -> u64 {
         self.requests += 1;
         let request = self.requests;

@@ -44,8 +44,8 @@ pub(crate) struct Session {
 #[derive(Debug)]
 struct LoggedSession {
     token: SessionToken,
-    /// This broker's session before this one, or an upper bound for its token after a jump to a
-    /// snapshot.
+    /// The token of the broker's session before `token`. After a jump to a snapshot, this is only
+    /// an upper bound.
     before: SessionToken,
 }
 

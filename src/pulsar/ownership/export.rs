@@ -24,7 +24,7 @@ pub struct Exporter {
 }
 
 impl Exporter {
-    /// Creates an exporter.
+    /// Creates an exporter, which converts row changes into Apache Pulsar's ownership events.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

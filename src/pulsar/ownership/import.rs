@@ -226,8 +226,8 @@ fn next_change_toward(
     Some((author, change))
 }
 
-/// Returns `target` with `owner` as its source if it is `Releasing` or `Splitting`, and otherwise
-/// `None`.
+/// Returns the record that takes an imported bundle from `Owned` to the state of `target`, with
+/// `owner` as its source. Returns `None` unless `target` is `Releasing` or `Splitting`.
 fn after_owned(owner: &Holder, target: &Record) -> Option<Record> {
     match target {
         Record::Releasing { destination, .. } => Some(Record::Releasing {

@@ -148,7 +148,7 @@ pub enum Issue {
         /// The number of bundles that the broker owns.
         count: u64,
     },
-    /// A report with higher priority has the same bundle; it was ignored in this one.
+    /// A bundle in this report was ignored, because a report with higher priority lists it too.
     #[error("{bundle} is also in the report of {broker}, which counts; ignored here")]
     ClaimedBy {
         /// The bundle that both reports list.
@@ -156,7 +156,7 @@ pub enum Issue {
         /// The broker whose report counts.
         broker: BrokerId,
     },
-    /// Another report of the same broker is as new or newer; this one was ignored.
+    /// This report was ignored, because another report of the same broker is as new or newer.
     #[error(
         "another report of this broker counts; this one, {} s older, is ignored",
         age.as_secs_f64()

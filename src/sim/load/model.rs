@@ -40,7 +40,8 @@ pub struct LoadModel {
     pub(super) topics: Vec<Topic>,
     pub(in crate::sim) metrics: BTreeMap<String, SyntheticMetric>,
     pub(super) labels: BTreeMap<BrokerId, Labels>,
-    /// How much longer the bundles of a namespace are unavailable when they move.
+    /// For each namespace, the extra time for which a bundle is unavailable when the strategy moves
+    /// it.
     pub(super) move_costs: BTreeMap<Namespace, Duration>,
     /// Whether the next owner of a bundle opens it while the current one serves.
     pub(in crate::sim) prepares: bool,

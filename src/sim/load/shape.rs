@@ -90,8 +90,8 @@ impl Default for Daily {
     }
 }
 
-/// The IDs of two random number streams: `one` belongs to a single bundle or machine, and `all` is
-/// shared by those whose load may vary together.
+/// The IDs of the two random number streams that vary a simulated load. `one` belongs to a single
+/// bundle or machine. `all` is shared by the bundles or machines whose loads may vary together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Streams {
     pub(super) one: u64,

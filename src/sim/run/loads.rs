@@ -5,7 +5,7 @@ use crate::planner::{ClusterLoad, Placement};
 use crate::sim::load::{KeyedRng, LoadModel};
 use crate::sim::scenario::Scenario;
 
-/// The true load of all brokers, and their reports of it.
+/// The true load of all simulated brokers, and the load reports that they send.
 #[derive(Debug)]
 pub(super) struct Loads {
     pub(super) model: LoadModel,

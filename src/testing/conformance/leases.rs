@@ -15,7 +15,7 @@ use crate::registry::Error;
 /// How many times a waiting test reads the member list during one session TTL.
 pub(super) const STEPS_PER_TTL: u32 = 50;
 
-/// After how many TTLs a session must have expired. Late expiry only delays a takeover.
+/// The number of TTLs after which a session must have expired. Late expiry only delays a takeover.
 const EXPIRY_TTLS_MAX: u32 = 4;
 
 /// A registered session, with the time from which its broker would count the lease.

@@ -19,7 +19,8 @@ pub(super) struct Hooks {
     pub(super) unserved: Vec<Unserved>,
     /// The last failed hook of each broker.
     pub(super) failed_hooks: Vec<Failed>,
-    /// How many more unserved bundles each broker has than its report lists.
+    /// For each broker, the number of unserved bundles that its health report counts but does not
+    /// list by name.
     #[serde(skip)]
     pub(super) unlisted: BTreeMap<BrokerId, usize>,
     /// The faults that brokers report about themselves.

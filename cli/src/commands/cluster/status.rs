@@ -28,7 +28,8 @@ const MOVES_SHOWN: usize = 10;
 /// How many of the bundles that need the most CPU time to list.
 const BUSIEST_SHOWN: usize = 5;
 
-/// Prints the state. The exit status is 1 if something is wrong, and 2 if the state is unknown.
+/// Prints the state of the cluster. The exit status is 1 if something is wrong, and 2 if the state
+/// is unknown.
 pub(super) fn run(address: &Path, printer: &mut Printer<'_>) -> Result<Exit, Error> {
     match Connection::open(address).and_then(|opened| Observer::start(opened)?.refresh_state()) {
         Ok(overview) => printer.verdict(&overview, overview.problems.is_empty()),

@@ -233,7 +233,8 @@ mod tests {
 
     const RANGE: &str = "0x40000000_0x50000000";
 
-    /// Returns the function that selects one of 16 bundles for a command that changes it.
+    /// Returns a function that resolves a name, as a user types it, to one of the 16 bundles of a
+    /// test namespace. The function uses the rules for commands that change a bundle.
     fn selector() -> impl Fn(&str) -> Result<BundleId, String> {
         let mut log = OwnershipLog::memory();
         log.ensure_namespace(&"t/n".parse().unwrap(), Cuts::bundles(16))

@@ -19,7 +19,7 @@ use std::fs::File;
 use std::io::{self, BufRead, Read};
 use std::path::Path;
 
-/// After how many lines the progress bar moves and Ctrl-C is noticed.
+/// The number of lines that are read between updates of the progress bar and checks for Ctrl-C.
 const LINES_PER_CHECK: u64 = 1024;
 
 /// The error for a printed message that has no key.

@@ -46,7 +46,7 @@ pub(crate) struct LiveCluster {
 }
 
 impl LiveCluster {
-    /// Reads the cluster, if the only path is the address of one.
+    /// Reads a live cluster if `paths` consists of one cluster address. Returns `None` otherwise.
     pub(crate) fn at(paths: &[PathBuf], err: &mut dyn Write) -> Result<Option<Self>, Error> {
         match paths {
             [address] if is_address(address) => Self::read(address, err).map(Some),

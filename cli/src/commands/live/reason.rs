@@ -18,7 +18,8 @@ pub(crate) struct Reason {
     operator: Option<String>,
 }
 
-/// Ends a line with the reason, if there is one.
+/// Ends a line of output with the reason for a change, or with the operator who requested it, if
+/// `why` is given.
 pub(crate) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> fmt::Result {
     match why {
         Some(Reason {

@@ -19,7 +19,8 @@ pub(super) struct Replay {
     pub(super) tally: Tally,
 }
 
-/// Reads the records before `end`, or all of them.
+/// Replays the log into a new table, up to but excluding `end`. Replays the whole log if `end` is
+/// `None`.
 pub(super) fn replay_all(log: Arc<dyn EventLog>, end: Option<Position>) -> Result<Replay, Error> {
     let tracker = Tracker::records(end.unwrap_or_default().get());
     let end = end.unwrap_or(Position::new(u64::MAX));

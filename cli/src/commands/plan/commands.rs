@@ -6,7 +6,8 @@ use deedbook::planner::Plan;
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 
-/// A command, quoted for a shell. It displays as a line.
+/// A shell command that carries out one step of a plan, with its arguments quoted. It is displayed
+/// as one line.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub(super) struct AdminCommand(String);
 

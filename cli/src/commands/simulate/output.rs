@@ -70,7 +70,7 @@ pub(super) struct MoveOutput {
     pub(super) to: Option<String>,
     pub(super) messages_per_s: f64,
     pub(super) bytes_per_s: f64,
-    /// Why the owner shed the bundle, if the strategy says so.
+    /// Why the owner shed the bundle, if the strategy gives a reason.
     pub(super) reason: Option<String>,
     /// Whether the move succeeded.
     pub(super) done: bool,

@@ -79,9 +79,9 @@ pub(super) struct Point {
     /// The traffic that moved, in percent of all traffic.
     pub(super) moved: f64,
     pub(super) cost: f64,
-    /// Whether these settings have the lowest cost.
+    /// Whether this point's settings have the lowest cost.
     pub(super) is_best: bool,
-    /// Whether these are the current settings, from the scenario.
+    /// Whether this point's settings are the current ones, from the scenario.
     pub(super) is_now: bool,
     pub(super) changes: BTreeMap<&'static str, f64>,
 }

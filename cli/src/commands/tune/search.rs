@@ -88,8 +88,8 @@ impl<'a> Search<'a> {
         self.bar = progress(rounds.sum());
     }
 
-    /// Tries settings on these seeds. Returns them with the best first, and whether Ctrl-C stopped
-    /// the search.
+    /// Tries up to `tries` candidate settings on `seeds`. Returns the candidates with the best
+    /// first, and whether Ctrl-C stopped the search.
     pub(super) fn run(&self, tries: u32, seeds: &[u64]) -> Result<(Vec<Candidate>, bool), Error> {
         let mut rng = ChaCha8Rng::seed_from_u64(seeds.first().copied().unwrap_or_default());
         let mut seen: BTreeSet<Choice> = BTreeSet::new();

@@ -105,7 +105,7 @@ pub(crate) struct UpdateSender {
     gap: Option<Arc<Gap>>,
 }
 
-/// Changes that are merged instead of kept one by one.
+/// The buffer into which changes of the table are merged while a subscriber lags.
 struct Gap {
     /// Guards the merged changes; nothing else is locked inside. The sender holds it for one
     /// change, the subscriber to take all of them.

@@ -35,7 +35,7 @@ impl AverageTraffic {
         self.measured_at = measured_at;
     }
 
-    /// Returns the average, with both directions counted as incoming.
+    /// Returns the average traffic, with both directions counted as incoming.
     pub(crate) fn get(&self) -> Traffic {
         Traffic {
             message_rate_in: self.messages.value(),

@@ -254,7 +254,8 @@ impl Estimator {
     }
 }
 
-/// Returns the entries of a row at the given indexes, and a new entry where there is no index.
+/// Reorders per-dimension values after the dimensions of the load have changed. `origins` has each
+/// dimension's former index in `row`, or `None` for a new dimension, which gets the default value.
 fn rearrange<T: Copy + Default>(row: &[T], origins: &[Option<usize>]) -> impl Iterator<Item = T> {
     origins.iter().map(|origin| {
         let entry = origin.and_then(|index| row.get(index));

@@ -30,7 +30,8 @@ pub(super) struct Noise {
     variance: f64,
     /// A lower bound for the variance, derived from the noise of the other brokers.
     pub(super) floor: f64,
-    /// The highest variance of the last hours. It fades with time.
+    /// The highest recent value of `variance`. The peak decays exponentially, with `BURST_MEMORY`
+    /// as its time constant.
     peak_variance: f64,
     drift_variance: f64,
     /// The square of the largest recent outlier. It fades with time.

@@ -133,8 +133,8 @@ impl Trend {
     }
 }
 
-/// Returns the largest rise or fall that all growth factors but `exceptions` of them reach, or 1 if
-/// they do not agree on a direction.
+/// Returns the growth factor that nearly all `factors` share: the largest rise or fall that at most
+/// `exceptions` of them fail to reach. Returns 1 if they do not agree on a direction.
 fn shared_by_all_but(exceptions: usize, factors: impl Iterator<Item = f64>) -> f64 {
     let mut factors: Vec<_> = factors.collect();
     factors.sort_by(f64::total_cmp);

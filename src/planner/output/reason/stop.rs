@@ -121,7 +121,7 @@ pub enum StopReason {
         /// The traffic that should move, and the minimum that it misses.
         wanted: Wanted,
     },
-    /// Only the broker with the most traffic sheds, and that is another one.
+    /// Another broker has more traffic, and only the busiest broker sheds.
     #[error("{busiest} has more {measure}, and only the busiest broker sheds")]
     NotTheBusiest {
         /// Whether the brokers were compared by messages or by bytes.

@@ -24,7 +24,7 @@ pub enum Trigger {
         /// How many points above the average a broker must be to shed.
         threshold: f64,
     },
-    /// Another broker is far below the average, and this one is the most loaded.
+    /// This broker is the most loaded, and another broker is far below the average.
     #[error(
         "{smoothed:.1} points with history are the highest load, and a broker is far below the \
          average of {average:.1}"

@@ -56,8 +56,7 @@ struct Entry {
     reports_left: u8,
     /// For how many more reports of its broker the bundle counts as having just moved.
     unsettled_for: u8,
-    /// Whether the usage that the bundle's broker reported included the bundle when the reports
-    /// were read.
+    /// Whether the last reports that were read already count this bundle in its broker's usage.
     is_included: bool,
 }
 

@@ -20,7 +20,7 @@ const SHARE_OF_MEAN_MAX: f64 = 0.5;
 pub(super) struct RankedBroker<'a> {
     /// The broker's score at the start of the round, which decides whether its pair moves bundles.
     pub(super) points: f64,
-    /// The broker's load after the moves planned so far, which decides how much more moves.
+    /// The broker's load after the moves planned so far, which decides how much more load is moved.
     pub(super) state: BrokerState<'a>,
     /// The factor, at most 1, by which both thresholds are multiplied when this is the hot broker
     /// of a pair.
@@ -141,7 +141,8 @@ pub(super) fn check_due(verdict: &PairVerdict, threshold: f64) -> Result<(), Sto
     Ok(())
 }
 
-/// What a round has decided about a pair.
+/// The result of comparing a hot and a cold broker in one round: the verdict on the pair, and the
+/// bundles chosen to move.
 pub(super) struct Decision<'a> {
     pub(super) verdict: PairVerdict,
     /// The choice of bundles, or the reason why none were examined.

@@ -57,7 +57,7 @@ pub(super) struct Chosen<'a> {
     /// colder broker.
     pub(super) barred: Vec<BarredBundle<'a>>,
     pub(super) kept_bundles: KeptBundles,
-    /// Both brokers after the moves.
+    /// The state of the pair's two brokers after the moves.
     pub(super) after: Pair<'a>,
 }
 

@@ -379,7 +379,8 @@ impl Outcome {
     }
 }
 
-/// Measures the size of each broker relative to the others.
+/// Adds to each broker's `capacity` its share of the cluster's total limit of each counted
+/// resource.
 fn measure_capacity(brokers: &mut [SearchBroker<'_>], config: &Config) {
     for (kind, _) in config.avg.weights.counted() {
         let limit = |broker: &SearchBroker<'_>| {

@@ -14,7 +14,8 @@ const GAIN_MIN: f64 = 1e-3;
 pub(super) struct Prices<'a> {
     config: &'a Config,
     context: &'a Context,
-    /// By namespace, the seconds of all measured handovers and their number.
+    /// For each namespace, the total duration of the measured handovers in seconds, and their
+    /// number.
     measured: BTreeMap<&'a Namespace, (f64, f64)>,
 }
 

@@ -20,7 +20,8 @@ const HOSTS_TRIED: usize = 8;
 /// little for it.
 const WANTED_POINTS_MIN: f64 = 1.25;
 
-/// How many more bundles to examine for a cheaper move.
+/// The number of further bundles that the search examines for a cheaper move, after it has found a
+/// valid one.
 const CHEAPER_TRIED: usize = 16;
 
 /// Bundles whose points differ by no more than this share are equal choices.

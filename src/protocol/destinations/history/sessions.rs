@@ -8,7 +8,7 @@ use crate::clock::Tick;
 use crate::protocol::destinations::windows::Window;
 use std::time::Duration;
 
-/// After this many early exits in a row, a broker is in a crash loop.
+/// The number of consecutive early exits after which a broker is in a crash loop.
 const EXITS_MAX: u32 = 2;
 
 /// A session that lasts this long ends a series of early exits.
@@ -25,7 +25,7 @@ pub(super) enum Start {
     Unobserved,
     /// The session began under a name that was recently a member.
     Returned,
-    /// The session began under a new name.
+    /// The session belongs to a broker whose name was not recently in the member list.
     New,
 }
 

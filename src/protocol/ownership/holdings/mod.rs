@@ -36,7 +36,7 @@ mod slot;
 /// ```
 #[derive(Debug, Default)]
 pub struct Holdings {
-    /// The broker's session; 0 without one.
+    /// The token of the broker's session, or 0 if the broker has no session.
     session: AtomicU64,
     /// Until when the broker's session may serve, in nanoseconds of the broker's clock; 0 while it
     /// may not.

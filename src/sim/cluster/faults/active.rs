@@ -212,7 +212,8 @@ impl ActiveFaults {
         self.permanent.since
     }
 
-    /// The brokers without a permanent fault. Empty until faults become permanent.
+    /// Returns the brokers that have no permanent fault. The set is empty until the simulation
+    /// makes its faults permanent.
     pub(in crate::sim) fn healthy_brokers(&self) -> &BTreeSet<BrokerId> {
         &self.permanent.healthy
     }

@@ -20,7 +20,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A function that answers a request without reading its body. The function may block.
 type Handler = Arc<dyn Fn(&Request<()>) -> Response<String> + Send + Sync>;
 
-/// Serves until Ctrl-C.
+/// Serves the HTTP connections of `listener` with `handler`, until the user presses Ctrl-C.
 pub(super) fn serve(listener: std::net::TcpListener, handler: Handler) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -69,7 +69,7 @@ pub(super) struct CompareInput<'a> {
 }
 
 impl Compare {
-    /// Whether one of these flags was given.
+    /// Returns whether the user gave any flag that asks for a comparison.
     pub(super) const fn is_wanted(&self) -> bool {
         !self.strategy.is_empty()
             || !self.placement.is_empty()

@@ -66,7 +66,8 @@ fn seeds(output: &Compared) -> String {
     }
 }
 
-/// Renders the plots, and the events that are numbered in them.
+/// Renders the page's "Load and moves" section: the plots of each broker's load, and the numbered
+/// list of the events that the plots mark.
 fn load(output: &Compared, highest: f64) -> Markup {
     let first = output.seeds.first().copied().unwrap_or_default();
     html! {
