@@ -42,7 +42,7 @@ fn runs_above(
             let figures = run(&scene, strategy);
             println!("{scene} strategy={strategy} {figures:.2?}");
             let value = figures.get(figure).copied().unwrap_or(f64::INFINITY);
-            if value > bound {
+            if value.is_nan() || value > bound {
                 above.push(((seed, strategy), value));
             }
         }

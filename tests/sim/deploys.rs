@@ -1,9 +1,9 @@
 //! Deploys and crash loops under every safe strategy.
 //!
-//! `cargo test --test sim deploys -- --nocapture` prints the figures of
-//! src/protocol/destinations/README.md.
+//! `DEEDBOOK_ALL_CASES=1 cargo test --test sim deploys -- --nocapture` prints the figures
+//! of src/protocol/destinations/README.md.
 
-use crate::cases::selected;
+use crate::cases::selected_locally;
 use deedbook::ids::BrokerId;
 use deedbook::planner::{BrokerLoad, ClusterLoad, Mode, PlacementKind, Resource, Strategy};
 use deedbook::sim::FastRun;
@@ -103,7 +103,7 @@ fn deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
     ];
     for strategy in Strategy::all().chain([Strategy::Count]) {
         print!("| `{strategy}` |");
-        for (brokers, interval, steps) in selected(&deploys) {
+        for (brokers, interval, steps) in selected_locally(&deploys) {
             let mut scenario = scenario(*brokers, None, 24);
             scenario.rounds.interval = Duration::from_secs(*interval);
             let (moves, peak, end) = deploy(scenario, strategy, steps);

@@ -1,6 +1,5 @@
 //! The load of clusters with the extensible load manager, as the tools of Apache Pulsar print it.
 
-use crate::cases::selected;
 use crate::load_reports::{directory, plan_of, reports};
 use crate::{deedbook, moved, plan, sample};
 use serde_json::{Value, json};
@@ -101,7 +100,7 @@ fn cluster_is_simulated_and_tuned_from_its_topics() {
     let [brokers, bundles] = messages();
     let both = consumed(&brokers, "") + &consumed(&bundles, "");
     let directory = directory(&[("load.txt", both)]);
-    for path in selected([".", "load.txt"]) {
+    for path in [".", "load.txt"] {
         let run = deedbook()
             .current_dir(directory.path())
             .args(["simulate", "--json", path])

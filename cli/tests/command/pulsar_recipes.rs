@@ -1,7 +1,6 @@
 //! The command on the recorded output of real Pulsar clusters, compared with the brokers' own
 //! answers. `scripts/pulsar/check` runs the whole recipes, and records these samples.
 
-use crate::cases::selected;
 use crate::load_reports::plan_of;
 use crate::{deedbook, root};
 use serde_json::Value;
@@ -86,7 +85,7 @@ fn recipes_find_the_brokers_own_owners_without_a_warning() {
         .filter_map(|line| line.strip_prefix("deedbook "));
     let commands = commands.filter(|command| !command.contains("imported"));
     let commands = Vec::from_iter(commands.filter(|command| !command.contains("scenarios/")));
-    for release in selected(RELEASES) {
+    for release in RELEASES {
         assert!(page.contains(release), "{release}");
         let kinds = ["modular", "extensible", "metadata-store"];
         let samples = kinds.map(|kind| sample(release, kind));

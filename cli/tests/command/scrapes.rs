@@ -1,6 +1,5 @@
 //! Load from the brokers' Prometheus metrics.
 
-use crate::cases::selected;
 use crate::load_reports::{directory, reports};
 use crate::{deedbook, moved, number, plan, sample};
 use serde_json::Value;
@@ -68,13 +67,13 @@ fn scrapes_give_the_plan_of_the_load_reports() {
         " 1700000000000",
     );
     let own = plain();
-    for files in selected([
+    for files in [
         vec![("all.txt", federated.concat())],
         vec![
             ("broker-1:8080.prom", own[0].replace('\n', "\r\n")),
             ("broker-2:8080", own[1].clone()),
         ],
-    ]) {
+    ] {
         let found = plan(directory(&files).path().to_str().unwrap(), &[]);
         assert_eq!(moved(&found), moved(&expected));
         assert_eq!(found["verdict"], expected["verdict"]);

@@ -5,7 +5,7 @@
 
 mod processes;
 
-use crate::support::cases::{case_count, selected};
+use crate::support::cases::{case_count, selected, selected_locally};
 use crate::support::files;
 use crate::support::files::watched::Watched;
 use crate::support::files::{append, entry, lead, put_snapshot};
@@ -197,7 +197,7 @@ const SETUPS: [(MakeStorage, Scale); 3] = [(DISKS[0], SMALL), (DISKS[1], SMALL),
 /// Returns how many runs there were.
 fn interleave(setups: &[(MakeStorage, Scale)], read: impl Fn(&Watched, &Mutex<Writer>)) -> u64 {
     let mut runs = 0;
-    for (disks, scale) in selected(setups) {
+    for (disks, scale) in selected_locally(setups) {
         let mut operation = 1;
         loop {
             let (storage, _dir) = disks();

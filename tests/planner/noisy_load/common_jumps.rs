@@ -3,7 +3,7 @@
 use super::STRATEGIES;
 use super::cluster::{Cluster, Cycle, MINUTE, pick};
 use super::restraint::assert_restraint;
-use crate::support::cases::selected;
+use crate::support::cases::selected_locally;
 use crate::support::random_load::for_each_seed;
 use deedbook::planner::{Mode, Settings, Strategy};
 
@@ -27,7 +27,7 @@ fn jumps_in_heavy_noise_move_less_than_a_twentieth_of_the_load_per_hour() {
         |minute| if minute % 12 < 10 { 1.0 } else { 0.0 },
         |minute| 1.0 - (minute % 15) as f64 / 18.0,
     ];
-    for cycle in selected(cycles) {
+    for cycle in selected_locally(cycles) {
         for is_staggered in [false, true] {
             assert_restraint(|cluster, _| {
                 cluster.cycle = cycle;
@@ -151,7 +151,7 @@ fn broker_that_misses_a_report_during_a_jump_stays_level_with_the_others() {
         |_| 0.3,
     ];
     for strategy in STRATEGIES {
-        for cycle in selected(cycles) {
+        for cycle in selected_locally(cycles) {
             for silent_round in 0..4 {
                 let mut cluster = quiet_cluster(strategy);
                 cluster.cycle = cycle;

@@ -1,6 +1,6 @@
 //! Property: a random load is read back from every layout, in every notation.
 
-use crate::cases::selected;
+use crate::cases::selected_locally;
 use deedbook_cli::readers::load_table;
 use flate2::{Compression, write::GzEncoder};
 use jiff::Timestamp;
@@ -169,7 +169,7 @@ fn encoded(rng: &mut ChaCha8Rng, text: &str) -> Vec<u8> {
 fn every_layout_and_notation_gives_the_same_table() {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut failures = Vec::new();
-    for time_format in selected(TIMES) {
+    for time_format in selected_locally(TIMES) {
         let load = random_load(&mut rng);
         let expected = load
             .iter()
