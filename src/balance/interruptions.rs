@@ -44,7 +44,8 @@ impl<T> Default for Interruptions<T> {
 }
 
 impl<T> Interruptions<T> {
-    /// The changes that left keys unserved when the table was last read.
+    /// Returns the bundle and the attached value of each move, split or merge whose keys were
+    /// unserved when the table was last read.
     pub(super) fn unserved(&self) -> impl Iterator<Item = (&BundleId, &T)> {
         self.changes
             .iter()

@@ -94,7 +94,7 @@ pub(super) struct Merger {
     interruptions: Interruptions,
 }
 
-/// The reports of one round.
+/// The load reports and profiles of one balancing round, from which merges are planned.
 pub(super) struct Reports {
     load: ClusterLoad,
     profiles: Profiles,
@@ -225,7 +225,8 @@ impl Merger {
         due
     }
 
-    /// Records the reports of a round, and plans its steps.
+    /// Records which bundles are small according to the load reports of a balancing round, and
+    /// plans that round's merges and the moves that they need.
     pub(super) fn round(
         &mut self,
         now: Tick,

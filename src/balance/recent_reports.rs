@@ -38,7 +38,8 @@ impl<T: Clone> RecentReports<T> {
         self.reports.drain(..).collect()
     }
 
-    /// Updates an earlier copy of `original`.
+    /// Updates this list, which is an earlier copy of `original`, by cloning only the reports that
+    /// were added since.
     pub(crate) fn catch_up(&mut self, original: &Self) {
         let missing = original.total.wrapping_sub(self.total);
         let known = original.reports.len().saturating_sub(missing);

@@ -115,7 +115,8 @@ impl<T: Transport> RemoteLoads<T> {
     }
 }
 
-/// Returns the reports. `load` copies each one from the cache, or takes it out.
+/// Returns the cached load report of each broker in `known`. `load` either clones a report's load
+/// or takes it out of the cache; a broker for which it returns `None` is omitted.
 fn reports(
     known: &mut BTreeMap<BrokerId, Known>,
     load: impl Fn(&mut Option<BrokerLoad>) -> Option<BrokerLoad>,

@@ -8,7 +8,8 @@ use crate::planner::{Constraints, Rules};
 use crate::protocol::Protocol;
 use std::collections::BTreeSet;
 
-/// The broker's constraints, with an entry for each namespace that some of `brokers` do not serve.
+/// Returns this broker's constraints, extended so that each namespace is restricted to those of
+/// `brokers` that serve it. A namespace that all of them serve is left unchanged.
 pub(crate) fn constraints(protocol: &Protocol, brokers: &[BrokerId]) -> Constraints {
     let given = protocol.constraints();
     let mut constraints = given.clone();

@@ -121,7 +121,8 @@ impl Splitter {
         self.round_with(table, load, &Profiles::new(), topics)
     }
 
-    /// Plans a round that also considers the metrics of the application.
+    /// Plans a round of splits like `round`, but also considers the application's metrics in
+    /// `profiles`.
     pub(crate) fn round_with(
         &mut self,
         table: &Table,

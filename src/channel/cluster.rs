@@ -16,8 +16,8 @@ use std::time::Duration;
 /// Which processes write to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogUse {
-    /// Only this process writes to the log. The log can be reopened once the last handle is
-    /// dropped.
+    /// Only this process writes to the log, so the log can be reopened once this process has
+    /// dropped its last handle to it.
     Exclusive,
     /// Several processes may write to the log.
     Shared,

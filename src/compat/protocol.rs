@@ -20,7 +20,8 @@ use std::sync::Arc;
 pub enum Input {
     /// An item was read from the log.
     Tail(TailItem),
-    /// The tail fell behind what the log retains. It continues from the snapshot with this table.
+    /// The reader fell behind the retained part of the log, and continues from a snapshot with this
+    /// table.
     Jumped(Box<Table>),
     /// The log cannot be read any further.
     ReadFailed,

@@ -129,7 +129,8 @@ impl<T> Drop for Completer<T> {
 }
 
 impl<T> Pending<T> {
-    /// Keeps `guard` until the last clone is dropped.
+    /// Attaches `guard` to this `Pending`, so that the guard is dropped together with the last
+    /// clone of the returned value.
     pub(crate) fn guarded(self, guard: OnDrop) -> Self {
         Self(self.0, Some(Arc::new(guard)))
     }

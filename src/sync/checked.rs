@@ -13,7 +13,8 @@ use std::ops::{Deref, DerefMut};
 use std::sync::PoisonError;
 use std::time::Duration;
 
-/// Receives the next message. Only a timeout of zero ends the wait without one.
+/// Receives the next message under shuttle, which does not model time. The call times out only if
+/// `limit` is zero and no message is waiting.
 pub(crate) fn recv_with_timeout<T>(
     receiver: &mpsc::Receiver<T>,
     limit: Duration,
@@ -69,7 +70,8 @@ fn lock_ignoring_poison<T>(mutex: &sync::Mutex<T>) -> sync::MutexGuard<'_, T> {
 }
 
 impl<T> fmt::Debug for Mutex<T> {
-    /// Omits the value, because locking would be a scheduling point.
+    /// Writes only the name `Mutex`. The guarded value is omitted, because locking it would be a
+    /// scheduling point for shuttle.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Mutex")
     }
@@ -162,7 +164,8 @@ impl Condvar {
         }
     }
 
-    /// Lets other threads run, then returns.
+    /// Simulates a timed wait that ends immediately: unlocks the mutex, lets other threads run, and
+    /// locks it again. The timeout is ignored.
     pub(crate) fn wait_for<T>(&self, guard: &mut MutexGuard<'_, T>, _limit: Duration) {
         MutexGuard::unlocked(guard, thread::yield_now);
     }

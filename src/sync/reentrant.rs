@@ -53,8 +53,8 @@ impl LockId {
     }
 }
 
-/// A reader-writer lock that a thread may take again to read. Where that would deadlock, the thread
-/// panics instead, which releases the lock.
+/// A reader-writer lock that a thread may lock again for reading while it already holds the lock.
+/// If locking again would deadlock, the thread panics instead, which releases the lock.
 #[derive(Debug)]
 pub(crate) struct ReentrantLock<T>(RwLock<T>);
 
@@ -78,8 +78,8 @@ impl<T> ReentrantLock<T> {
         }
     }
 
-    /// Reads without queueing behind a waiting writer. For a thread that holds another lock, which
-    /// a current reader may be waiting for.
+    /// Takes a read lock without queueing behind a waiting writer. Use it on a thread that holds
+    /// another lock, which a current reader may be waiting for.
     pub(crate) fn read_unqueued(&self) -> Guard<RwLockReadGuard<'_, T>> {
         self.check_may_read();
         self.enter(read_lock_recursive(&self.0), Role::Reader)

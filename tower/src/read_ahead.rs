@@ -15,8 +15,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tower::BoxError;
 
-/// Small frames are joined up to this size. One large chunk would be in memory twice while it is
-/// sent and [recorded](crate::replay).
+/// The maximum size of a chunk into which small frames of a request body are joined while they are
+/// read ahead. One large chunk would be in memory twice while it is sent and
+/// [recorded](crate::replay).
 const CHUNK_BYTES: usize = 16 * 1024;
 
 /// Runs `route` with the body, and meanwhile reads the body's first [`BUFFER_BYTES_MAX`] bytes. Those

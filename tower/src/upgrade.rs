@@ -114,7 +114,8 @@ pub(crate) fn refuse_if_stripped(request: &Parts) -> Option<Response<Body>> {
     })
 }
 
-/// Whether the response to a handshake shows that the path to the owner cannot carry it.
+/// Returns whether the response to a forwarded WebSocket handshake shows that the upgrade did not
+/// reach the owner: the owner has refused it with status 426, or the connection uses HTTP/2.
 pub(crate) fn was_stripped(response: &Response<Incoming>) -> bool {
     let is_refusal = response.status() == StatusCode::UPGRADE_REQUIRED
         && response.headers().contains_key(&NOT_OWNER);

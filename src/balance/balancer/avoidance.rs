@@ -47,7 +47,8 @@ impl Avoidance {
         self.failures.read_windows(now, windows, table, None);
     }
 
-    /// Records that a round was planned.
+    /// Records that a balancing round was planned: remembers which brokers are still in their
+    /// backoff, and allows each failing broker a new probe.
     pub(super) fn on_round(&mut self) {
         let failures = &self.failures;
         let is_waiting =

@@ -30,7 +30,8 @@ pub(super) struct Moves {
     pub(super) interruptions: Interruptions<BrokerId>,
     /// The stalled offers whose withdrawal has no answer yet.
     withdrawing: BTreeSet<BundleId>,
-    /// The bundles that were being assigned in the last round, and for how many rounds.
+    /// The bundles that were waiting for their assignment to be confirmed in the last round, each
+    /// with the number of rounds for which it has waited.
     assigning: BTreeMap<BundleId, u32>,
 }
 
@@ -144,7 +145,8 @@ impl Moves {
         self.withdrawing.contains(bundle)
     }
 
-    /// Returns the slots that all moves in flight take.
+    /// Counts the moves in flight that use up the limits on concurrent moves, in total and for each
+    /// broker.
     pub(super) fn slots(&self) -> Slots {
         self.taken_slots(|_| true)
     }

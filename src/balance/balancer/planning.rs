@@ -10,7 +10,8 @@ use crate::planner::{
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// The strategy, and what is known about its earlier rounds.
+/// The part of the balancer that makes plans: the strategy with its memory of earlier rounds, and
+/// the optional placement.
 #[derive(Debug)]
 pub(super) struct Planning {
     pub(super) shedder: Box<dyn Shedder>,
@@ -23,8 +24,8 @@ pub(super) struct Planning {
     pub(super) last_round: Option<Tick>,
 }
 
-/// A copy of the strategy and its input, which plans without the balancer. If it never returns, or
-/// its plan comes too late, the balancer is unchanged.
+/// A copy of the strategy and its input, which can plan a round without access to the balancer. The
+/// balancer is therefore unchanged if the strategy never returns, or its plan comes too late.
 #[derive(Debug)]
 pub(in crate::balance) struct Planner {
     shedder: Box<dyn Shedder>,

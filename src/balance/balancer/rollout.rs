@@ -14,7 +14,8 @@ use crate::protocol::{MemberHistory, Window};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The maximum number of consecutive pauses for departing brokers.
+/// The longest time for which consecutive departures of brokers can keep balancing paused, as a
+/// multiple of the pause after a single departure.
 const PAUSES_MAX: u32 = 30;
 
 /// The pause after a departure, and the limits on brokers that have just joined.

@@ -6,7 +6,8 @@
 use crate::balance::Transfer;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Moves in the order in which they start.
+/// A queue of planned moves, in the order in which they start. The moves are grouped by route, that
+/// is by their source and destination.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     /// The routes, keyed by the index of their first move. No route is empty.

@@ -28,7 +28,8 @@ impl Slots {
         self.total >= limits.moves_at_once_max
     }
 
-    /// The name of a limit that is reached, in the cluster or at any broker.
+    /// Returns the name of the setting whose limit on concurrent moves is reached, in the cluster
+    /// or at any broker, or `None` if neither limit is reached.
     pub(super) fn exhausted_limit(&self, limits: &Config) -> Option<&'static str> {
         if self.is_full(limits) {
             return Some("moves_at_once_max");
@@ -41,7 +42,8 @@ impl Slots {
         !self.is_full(limits) && self.busy_end(transfer, limits).is_none()
     }
 
-    /// Counts a move if the limits have room for it, and returns whether they had.
+    /// Counts a move as in flight if the limits on concurrent moves have room for it. Returns
+    /// whether the move was counted.
     pub(super) fn admit(&mut self, transfer: &Transfer, limits: &Config) -> bool {
         let is_free = self.is_free(transfer, limits);
         if is_free {

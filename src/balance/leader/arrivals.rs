@@ -38,7 +38,8 @@ pub(super) struct EarlierRounds {
 }
 
 impl EarlierRounds {
-    /// Adds a round in which the leader has read `table` to the `earlier` ones.
+    /// Returns the `earlier` record of rounds, updated with a new round in which the leader has
+    /// read `table`. `earlier` is `None` in the first round of a term.
     pub(super) fn with_round(earlier: Option<Self>, table: &Table) -> Self {
         let count = |holder: &Holder| (holder.clone(), table.held_by(holder).count());
         Self {

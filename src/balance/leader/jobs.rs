@@ -107,7 +107,7 @@ impl BalancedBundles {
         }
     }
 
-    /// Removes the moves that another balancer makes.
+    /// Returns `plan` without the moves of bundles that another balancer is responsible for.
     pub(super) fn own_part(&self, protocol: &Protocol, mut plan: Plan) -> Plan {
         let coordinators = Coordinators::of(protocol);
         let own = self.coordinator(protocol);
@@ -242,7 +242,8 @@ impl CoolDowns {
         }
     }
 
-    /// Records the owners of a round, and returns the partitions that must stay.
+    /// Records which worker owns each partition in this round, and returns the partitions that must
+    /// not move because they are still in their cool-down.
     pub(super) fn update(
         &mut self,
         now: Tick,

@@ -11,7 +11,8 @@ impl LeaderBalancer {
         self.next
     }
 
-    /// Makes a round due. The loop may still postpone it.
+    /// Sets the time at which the next balancing round is due. The loop may still postpone that
+    /// round.
     pub(crate) const fn schedule_round(&mut self, at: Tick) {
         self.next = at;
     }

@@ -147,7 +147,8 @@ impl LeaderBalancer {
         view
     }
 
-    /// Corrects a view for a caller that has no protocol, and so no history of members.
+    /// Corrects the load reports in `view` from the table alone, for a caller that has no protocol,
+    /// and so no history of members.
     fn correct_by_table(&mut self, now: Tick, table: &Table, mut view: LoadView) -> LoadView {
         self.balancer.follow_table(now, table);
         self.correct(now, table, &MemberHistory::default(), &mut view);

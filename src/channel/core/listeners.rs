@@ -51,14 +51,16 @@ pub(crate) struct Listeners {
 
 #[derive(Default)]
 struct List {
-    /// The listeners of all bundles, by number.
+    /// The listeners that receive the changes of all bundles, keyed by the number that each got
+    /// when it was added.
     listeners: BTreeMap<u64, Listener>,
     /// The numbers of the listeners that were removed while `notify` had taken `listeners` out.
     /// `None` outside `notify`.
     removed_meanwhile: Option<Vec<u64>>,
-    /// The listeners of single bundles, by number. They stay in the list while they are called, so
-    /// that they can be removed meanwhile. Each has its own lock, which only the notifying thread
-    /// takes, for the length of one call.
+    /// The listeners that receive the changes of a single bundle, keyed by bundle and then by
+    /// listener number. They stay in the list while they are called, so that they can be removed
+    /// meanwhile. Each has its own lock, which only the notifying thread takes, for the length of
+    /// one call.
     by_bundle: IdMap<BundleId, BTreeMap<u64, Arc<Mutex<Listener>>>>,
     added: u64,
     /// Whether the table has stopped changing.

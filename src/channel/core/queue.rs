@@ -37,7 +37,8 @@ const IDLE_WAIT: Duration = Duration::from_secs(3600);
 pub(crate) enum Message {
     /// An event for the protocol.
     Step(Event),
-    /// The last request in flight that this release waited for has ended.
+    /// The last request in flight on a bundle has ended, so the delayed `release` hook with this ID
+    /// can be called.
     Idle(HookId),
     /// A failed request is to be submitted again later.
     Defer(Retry),
@@ -88,7 +89,8 @@ pub(crate) struct Queue {
 #[derive(Debug, Default)]
 struct State {
     events: VecDeque<Message>,
-    /// How many of the events come from the log.
+    /// The number of queued events that were read from the log. The log's reader blocks once this
+    /// reaches `LOG_EVENTS_MAX`.
     log_event_count: usize,
     hooks: VecDeque<HookCall>,
     continuations: Vec<Continuation>,
@@ -155,7 +157,8 @@ impl Queue {
         }
     }
 
-    /// Adds events of the log. The caller calls [`wake`](Self::wake) once it holds no lock.
+    /// Moves `events`, which were read from the log, into the queue unless it is closed. This wakes
+    /// no thread: the caller calls [`wake`](Self::wake) once it holds no lock.
     pub(crate) fn push_from_log(&self, events: &mut Vec<Message>) {
         let mut state = self.state.lock();
         if !state.is_closed {
@@ -275,7 +278,8 @@ impl Queue {
         self.state.lock().driving == Some(thread::current().id())
     }
 
-    /// Drops all events, and takes no more.
+    /// Closes the queue: drops the queued events, accepts no further ones, and wakes all threads
+    /// that are blocked on it.
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;

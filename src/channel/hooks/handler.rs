@@ -216,7 +216,8 @@ pub(crate) trait HookReport: Send + Sync + 'static {
     fn end(&self, end: HookEnd);
 }
 
-/// The rest of a hook that has waited for something on another thread.
+/// The remaining part of a hook, which is called once the work that the hook has waited for on
+/// another thread is done.
 pub(crate) struct Continuation {
     hook: Box<dyn FnOnce(Completion) + Send>,
     scope: CurrentHook,

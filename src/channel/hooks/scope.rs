@@ -38,7 +38,8 @@ thread_local! {
 }
 
 impl CurrentHook {
-    /// Takes the current scope, for a hook that continues in a task.
+    /// Takes the calling thread's current hook scope out of its thread-local variable, so that a
+    /// hook that continues in a task can carry the scope along.
     pub(crate) fn take() -> Self {
         CURRENT.with(RefCell::take)
     }

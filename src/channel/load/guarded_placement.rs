@@ -8,7 +8,8 @@ use crate::planner::{AtRandom, ClusterLoad, DenyReason, Placement, Plan, Profile
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-/// A placement that falls back to the default one for each call that panics.
+/// A wrapper that catches the panics of a placement. If the placement panics while choosing a
+/// broker, `AtRandom` makes that choice instead.
 #[derive(Debug)]
 pub(crate) struct GuardedPlacement {
     pub(crate) inner: Box<dyn Placement>,

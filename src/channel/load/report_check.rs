@@ -21,7 +21,8 @@ pub(crate) struct ReportCheck {
     without_total: BTreeSet<BrokerId>,
     /// The bundles whose reports count no topics.
     without_topics: Vec<BundleId>,
-    /// The hot brokers whose last attempt to shed failed for want of traffic to move, and why.
+    /// The hot brokers whose last attempt to shed load found too little traffic to move, or no
+    /// suitable bundle, each with the strategy's reason for stopping.
     stuck: BTreeMap<BrokerId, StopReason>,
     /// The leader's epoch, and the time since which its rounds have found no load report at all.
     /// `None` if the last round had a report.

@@ -121,7 +121,8 @@ mod tests {
     const V2_MOUNTS: &str = "22 1 8:1 / / rw,relatime shared:1 - ext4 /dev/sda1 rw\n\
         30 22 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
 
-    /// The limit of a process that may run on six cores. `files` are below `/sys/fs/cgroup`.
+    /// Returns the result of `cpu_limit` for a simulated process that may run on six cores. `files`
+    /// has the paths, relative to `/sys/fs/cgroup`, and the contents of its cgroup files.
     fn limit(memberships: &str, mounts: &str, files: &[(&str, &str)]) -> Option<f64> {
         cpu_limit(&|path| {
             let content = match path.to_str()? {

@@ -36,7 +36,8 @@ impl TrafficCounter {
         self.bytes.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// Notes that a request was routed to the bundle. Only the first two keys cause a write.
+    /// Records that a request for `key` was routed to the bundle, for estimating its number of
+    /// topics. Only the first two distinct keys cause a write to memory.
     #[inline]
     pub(crate) fn note_key(&self, key: u32) {
         let key = u64::from(key);

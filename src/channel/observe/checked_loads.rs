@@ -34,7 +34,8 @@ pub(crate) struct CheckedLoads {
 
 #[derive(Debug)]
 enum Check {
-    /// The broker's last report had no profile to lose.
+    /// No check is needed, because the broker's last load report had no profile that the store
+    /// could drop.
     Unneeded,
     /// The check is waiting for a profile. `bare_reports` reports were read back without one, and
     /// `last_at` is the timestamp of the latest.

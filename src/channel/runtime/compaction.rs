@@ -51,7 +51,7 @@ pub(crate) struct Compaction {
 /// The inputs of the compaction policy.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogState {
-    /// The epoch in which this broker leads.
+    /// The epoch in which this broker leads, or `None` if it is not the leader.
     pub(crate) epoch: Option<Epoch>,
     /// How many records were read. Positions are no substitute: some engines skip many at a
     /// restart.

@@ -32,7 +32,8 @@ impl HealthCheck {
         }
     }
 
-    /// Whether the last run has timed out, and has still not returned.
+    /// Returns whether the last run of the health check has not returned yet, which means that it
+    /// has timed out.
     pub(crate) fn is_running(&self) -> bool {
         self.last.as_ref().is_some_and(|last| last.get().is_none())
     }

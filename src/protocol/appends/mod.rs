@@ -55,7 +55,8 @@ pub const ENTRIES_UNDER_WAY_MAX: usize = 3 * SHARED_MAX + SINGLE_MAX;
 /// The pending appends of the live session.
 #[derive(Debug, Default)]
 pub(crate) struct Appends {
-    /// The counter of the session's last entry.
+    /// The sequence number (`Entry::counter`) of the last entry that this session has sent to the
+    /// log.
     counter: u64,
     lanes: Lanes,
     in_flight: BTreeMap<EntryId, InFlight>,

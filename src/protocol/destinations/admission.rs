@@ -36,9 +36,9 @@ impl Destinations {
         matches!(verdict, Err(Refused::Barred { .. }))
     }
 
-    /// Whether a member that does not serve the namespace has sent a bundle that this broker would
-    /// not have placed here: it is forbidden, or the constraints prefer another broker that is
-    /// available.
+    /// Returns whether a member that does not serve the namespace has sent this broker a bundle
+    /// that it would not have placed here itself. That is the case if the constraints forbid this
+    /// broker, or prefer another broker that is available.
     pub(crate) fn is_misdirected(&self, view: &BrokerView, bundle: &BundleId) -> bool {
         if !self.is_from_outsider(view, bundle) {
             return false;

@@ -28,8 +28,9 @@ use std::collections::BTreeMap;
 /// a quarter of that broker's bundles. So smaller batches would only add round trips.
 const BATCHES: usize = 4;
 
-/// After this many retry intervals, the next step offers all remaining bundles. On a log that is slow
-/// or loses appends, closing in time matters more than balance.
+/// The longest time for which a leaving broker makes its offers in batches, in retry intervals.
+/// After that time, it offers all remaining bundles. On a log that is slow or loses appends,
+/// closing in time matters more than balance.
 const BATCHING_INTERVALS_MAX: u32 = 3;
 
 /// The order in which brokers leave, and their bundles whose moves are not anticipated yet.

@@ -92,7 +92,8 @@ impl Restarts {
         self.arrivals.insert(own, arrival);
     }
 
-    /// When a session appeared, if that was recently and after the bundle had lost its owner.
+    /// Returns the time at which `session` appeared, if it is a recent arrival that came after the
+    /// bundle in `row` had lost its owner. Returns `None` otherwise.
     fn arrival_after(&self, session: SessionToken, row: &Row) -> Option<Tick> {
         let arrival = self.arrivals.get(&session)?;
         let holder = row.record.holder();

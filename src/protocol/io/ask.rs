@@ -14,8 +14,9 @@ pub(crate) enum Ask {
         bundle: BundleId,
         expected: Option<Position>,
     },
-    /// The task of a job's partition has failed for good on this broker, which counts like a failed
-    /// `acquire`, or has run for long enough to count as a success.
+    /// A report on the task of a job's partition. An error means that the task has failed for good
+    /// on this broker, which counts like a failed `acquire`. `Ok` means that it has run for long
+    /// enough to count as a success.
     ReportTask {
         bundle: BundleId,
         outcome: Result<(), String>,

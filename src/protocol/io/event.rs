@@ -65,7 +65,7 @@ pub(crate) enum Event {
     Close { deadline: Tick },
     /// The wall-clock time. Entries carry it for operators; no decision depends on it.
     TimeOfDay(UnixTime),
-    /// Time has passed.
+    /// Time has passed, so the protocol checks its timers.
     Wake,
     /// The end of a batch of events. The changes of a batch share log entries, so nothing is
     /// appended before this.

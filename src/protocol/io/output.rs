@@ -47,7 +47,7 @@ impl Output {
         self.push(Command::Answer { ticket, answer });
     }
 
-    /// Moves the commands into a buffer, in place of its content.
+    /// Moves the collected commands into `buffer`, and discards what the buffer held before.
     pub(crate) fn move_commands(&mut self, buffer: &mut Vec<Command>) {
         buffer.clear();
         std::mem::swap(&mut self.commands, buffer);

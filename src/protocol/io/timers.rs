@@ -34,9 +34,10 @@ pub(crate) enum Timer {
     Resend(EntryId),
     /// Reconcile a bundle again.
     Reconcile(BundleId),
-    /// Compare a batch of planned moves with its deadline.
+    /// Check whether the batch of planned moves with this ID is behind its deadline, and start the
+    /// late moves.
     Moves(u64),
-    /// Handovers have waited long enough for the load reports.
+    /// Stop delaying handovers for new load reports, because the wait for them has timed out.
     Load,
     /// The close deadline is near: further handovers skip `prepare`.
     CloseSkipPrepares,

@@ -25,7 +25,8 @@ use std::time::Duration;
 /// The minimum time between two scans of the tombstones.
 const TOMBSTONE_SCAN_PAUSE: Duration = Duration::from_secs(1);
 
-/// One cleanup round: appends what the leader changes.
+/// The state that the leader borrows for one cleanup round, in which it appends its forced changes,
+/// such as takeovers and the removal of expired tombstones.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
     pub(crate) lookups: &'a WaitingLookups,
@@ -44,7 +45,8 @@ struct Override<'a> {
 }
 
 impl<'a> Cleanup<'a> {
-    /// Runs the round, and schedules the next one if this was the periodic one.
+    /// Runs a cleanup round, provided that the leader is active and ready. If the periodic round is
+    /// due, this also schedules the next periodic round.
     pub(crate) fn run(&mut self) {
         let view = self.view;
         let is_periodic = self.leadership.next_round <= view.now;
@@ -184,7 +186,8 @@ impl<'a> Cleanup<'a> {
         !self.awaits_restart(bundle, row)
     }
 
-    /// The next record of a bundle whose holder is dead.
+    /// Returns the record that the leader writes for a bundle whose holder is dead, to reassign the
+    /// bundle, free it, or give its split a new holder.
     fn without_holder(&mut self, bundle: &BundleId, row: &Row) -> Record {
         let view = self.view;
         // Only a holder can cancel a split, and it then finds the order itself.
@@ -364,8 +367,8 @@ impl<'a> Cleanup<'a> {
         overrides
     }
 
-    /// Ends a namespace that is being deleted, if no broker holds any of its bundles; if not,
-    /// unloads those that are owned.
+    /// Takes the next step in deleting a namespace. Appends its final removal if all its bundles
+    /// are `Free` or `Deleted`, and otherwise unloads the bundles that are `Owned`.
     fn end_namespace(&mut self, namespace: Namespace) {
         let view = self.view;
         let mut rows = view.table.stored().rows_in(&namespace, None);

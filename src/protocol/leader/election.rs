@@ -10,7 +10,8 @@ use crate::protocol::leader::Leadership;
 use crate::protocol::session::view::BrokerView;
 use crate::state::Body;
 
-/// Follows elections: changes the leadership, and appends the leader's first entry.
+/// The part of the protocol that follows elections. It starts and ends this broker's term as
+/// leader, and appends the leader's first entry.
 pub(crate) struct Election<'a> {
     pub(crate) view: &'a BrokerView,
     pub(crate) leadership: &'a mut Option<Leadership>,
@@ -52,7 +53,8 @@ impl Election<'_> {
         }
     }
 
-    /// Leads in `epoch`, unless this broker leads in that one or a later one.
+    /// Starts this broker's term as leader in `epoch`, and appends the leader's first entry. Does
+    /// nothing if the broker already leads in that epoch or a later one.
     pub(crate) fn begin(&mut self, epoch: Epoch) {
         let present = self.leadership.as_ref().map(|present| present.epoch);
         if present.is_some_and(|present| present >= epoch) {

@@ -65,7 +65,7 @@ pub(crate) struct Leadership {
     pub(crate) deleting_namespaces: BTreeSet<Namespace>,
     /// The time of the cleanup round that was last scheduled for a delayed bundle.
     next_timeout_check: Tick,
-    /// No round before this time looks for expired tombstones.
+    /// The earliest time at which a cleanup round scans for expired tombstones again.
     pub(crate) next_tombstone_scan: Tick,
 }
 
@@ -202,7 +202,8 @@ impl Leadership {
         }
     }
 
-    /// Lets the next round look at a namespace that is being deleted.
+    /// Makes the next cleanup round check a namespace that is being deleted, and its bundles that
+    /// wait for an owner.
     pub(crate) fn watch_namespace(&mut self, view: &BrokerView, namespace: Namespace) {
         // A deletion ends the waits of its bundles without changing their rows.
         for (bundle, row) in view.table.stored().rows_in(&namespace, None) {
@@ -211,7 +212,7 @@ impl Leadership {
         self.deleting_namespaces.insert(namespace);
     }
 
-    /// Lets the next round look at all namespaces that are being deleted.
+    /// Makes the next cleanup round check all namespaces that are being deleted.
     pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
         let table = &view.table;
         let all = table.facts().namespaces.keys();
@@ -275,7 +276,8 @@ impl Leadership {
         row.version < self.began_at || was_listed
     }
 
-    /// Notes how far the log had been read when brokers were found dead.
+    /// Records the table's read position for each broker that the new member list shows to have
+    /// died rather than closed. Forgets the dead brokers to which no bundle is assigned any more.
     fn watch_departures(&mut self, view: &BrokerView, list: &Members) {
         let alive = list
             .sessions()

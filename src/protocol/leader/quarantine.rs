@@ -40,7 +40,8 @@ impl Quarantine {
         quarantine
     }
 
-    /// Reads the row and the attempts of a bundle again.
+    /// Adds a bundle to the quarantine, updates its entry or removes it, according to its current
+    /// row and crash count in the table.
     #[inline]
     pub(super) fn update(&mut self, table: &Table, bundle: &BundleId) {
         if let Some(version) = self.versions.remove(bundle) {
@@ -60,12 +61,14 @@ impl Quarantine {
 }
 
 impl Cleanup<'_> {
-    /// How long a bundle waits after this many brokers have died while opening it.
+    /// Returns how long a bundle waits for its next attempt after `crashes` brokers have died while
+    /// opening it, including jitter.
     pub(super) fn crash_backoff(&self, bundle: &BundleId, crashes: u32) -> Duration {
         with_jitter(self.view.config.crash_backoff(crashes), bundle, crashes)
     }
 
-    /// The bundles to try ahead of their backoff after crashes, the longest waiting first.
+    /// Returns the quarantined bundles to retry before their crash backoff ends. The bundles that
+    /// have waited longest are chosen first.
     pub(super) fn early_retries(&mut self) -> BTreeSet<BundleId> {
         let table = &self.view.table;
         let Quarantine { versions, waiting } = &self.leadership.quarantine;

@@ -14,7 +14,8 @@ impl Cleanup<'_> {
         }
     }
 
-    /// Whether a bundle without a live holder waits for more brokers. If so, schedules its round.
+    /// Returns whether the assignment of a bundle without a live holder must wait for more brokers
+    /// to join after a restart. If so, delays the bundle in the backlog until that wait ends.
     pub(super) fn awaits_restart(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let end = self.destinations.restart_ends(self.view, bundle, row);
         let Some(end) = end.filter(|_| !self.is_requested(bundle)) else {

@@ -111,7 +111,8 @@ impl Machine {
         self.reconcile();
     }
 
-    /// Closes, even if bundles are left.
+    /// Finishes closing the broker, even if it still holds bundles: resigns, answers the waiting
+    /// requests and issues the close report. Ends the session unless a `release` may still flush.
     pub(super) fn close(&mut self) {
         if !self.bundles.is_idle() {
             self.enter_phase(Phase::Ending);
@@ -140,7 +141,8 @@ impl Machine {
         self.output.push(Command::Closed(CloseReport { left }));
     }
 
-    /// Refuses requests and ends sessions that arrive after the close.
+    /// Handles an event that arrives after the broker has closed. A request is refused, a session
+    /// from a late registration is ended, and any other event is ignored.
     pub(super) fn on_event_when_closed(&mut self, event: Event) {
         match event {
             Event::Ask {

@@ -68,7 +68,8 @@ impl Machine {
         }
     }
 
-    /// Ends the drain that this broker knows of. Returns whether there was one.
+    /// Ends this broker's drain, as far as the broker knows of one. Returns `false` if the broker
+    /// is not drained, or is closing.
     fn end_known_drain(&mut self) -> bool {
         self.view.leaving.drain_check = None;
         if !self.view.leaving.end_drain(self.view.session.token()) {
@@ -87,7 +88,9 @@ impl Machine {
         true
     }
 
-    /// Publishes what the other members have yet to learn about drains.
+    /// Brings the shared state about drains up to date: sets the signal that this broker's drain
+    /// has ended, sets or clears its standby signal, and marks the sessions that its commands
+    /// drain.
     pub(super) fn announce_drains(&mut self) {
         let view = &mut self.view;
         if !view.caught_up {

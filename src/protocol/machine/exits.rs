@@ -12,8 +12,9 @@ use crate::state::Change;
 use crate::table::Notice;
 
 impl Machine {
-    /// Reports the exits for which the leader may be waiting. Each member list repeats that until the
-    /// report is in the log.
+    /// Appends a notice for each holder whose process this broker has seen exit, if the leader may
+    /// be waiting for that holder to reconnect. This is repeated with each member list until the
+    /// notice is in the log.
     pub(super) fn report_exits(&mut self) {
         let view = &self.view;
         if view.outage.witnessed_exits.is_empty() || !view.is_ready() {

@@ -10,7 +10,8 @@ use std::time::Duration;
 pub(super) const LOAD_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Machine {
-    /// Whether handovers wait for the driver to read the reports.
+    /// Returns whether this broker's handovers are delayed until the driver has read new load
+    /// reports.
     pub(crate) fn awaits_load(&self) -> bool {
         self.view.leaving.load == LoadState::Awaited
     }
@@ -27,7 +28,8 @@ impl Machine {
         }
     }
 
-    /// Delays the handovers until the next reports, if the last ones are outdated.
+    /// Delays this broker's handovers until new load reports arrive, for at most `timeout`. Does
+    /// nothing if the last load reports are current.
     pub(super) fn await_load(&mut self, timeout: Duration) {
         if self.view.leaving.load != LoadState::Current {
             self.view.leaving.load = LoadState::Awaited;

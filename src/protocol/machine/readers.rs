@@ -103,7 +103,7 @@ impl Protocol {
         self.machine.view.session.since()
     }
 
-    /// The members as last listed.
+    /// Returns the last member list from the registry, or `None` if none has arrived yet.
     #[must_use]
     pub fn members(&self) -> Option<&Members> {
         self.machine.view.members.list()

@@ -149,7 +149,8 @@ impl Machine {
         }
     }
 
-    /// Acts on what the member list says about this broker's own session.
+    /// Acts on what the member list that answers `request` says about this broker's own session:
+    /// notices a new drain, and rechecks the broker's bundles if the list affects them.
     fn read_own_membership(&mut self, request: u64) {
         let (Some(list), Some(own)) = (self.view.members.list(), self.view.session.token()) else {
             return;
@@ -209,8 +210,9 @@ impl Machine {
         }
     }
 
-    /// As the leader, records in the log that a crash loop has begun or ended. A notice has to name
-    /// some bundle, and without bundles there is nothing to protect.
+    /// As the leader, appends a notice that a broker's crash loop has begun or ended. Appends
+    /// nothing if the table has no bundles, because a notice has to name one, and there is then
+    /// nothing to protect.
     fn report_crash_loop(&mut self) {
         if let Some((broker, longest)) = self.destinations.history.unrecorded()
             && let Some((bundle, _)) = self.view.table.rows().next()

@@ -11,7 +11,9 @@ use crate::state::{Record, Row, State};
 use crate::table::Destination;
 
 impl Machine {
-    /// Checks the log's health against a new member list.
+    /// Checks, after a new member list, whether this broker can still use the log. If it is
+    /// stalled, this may force an election, or give up the session so that other brokers get its
+    /// bundles.
     pub(super) fn check_log(&mut self) {
         let view = &mut self.view;
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {

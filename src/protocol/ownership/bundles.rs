@@ -42,7 +42,8 @@ pub(crate) struct Bundles {
     touched: Touched,
     /// Bundles that are still open here although other bundles have their keys by now.
     replaced: BTreeSet<BundleId>,
-    /// Bundles whose `acquire` waits for a release or for a free slot, and since when.
+    /// The bundles whose `acquire` waits for a `release` or for a free hook slot, each with its
+    /// fencing token and the time at which the wait began.
     pub(crate) delayed: IdMap<BundleId, Opening>,
 }
 
@@ -63,8 +64,8 @@ pub(crate) struct HandoverAttempt {
     pub(crate) next_at: Tick,
 }
 
-/// What the log does not show about the failures of a bundle: the error, and retries on the same
-/// broker.
+/// The details of a bundle's failure on this broker that the log does not show: the error, and the
+/// retries on the same broker.
 #[derive(Debug)]
 pub(crate) struct LocalFailure {
     pub(crate) fence: Fence,
@@ -150,7 +151,9 @@ impl Bundles {
         self.local.pending_mut(bundle)?.command.take()
     }
 
-    /// Lets a move give up its slot, after the entry of its command has failed.
+    /// Records that the log entry of the command that started a bundle's move has failed, and
+    /// schedules the bundle to be reconciled, so that the move can free its slot in the limit on
+    /// concurrent moves.
     pub(crate) fn on_command_failed(&mut self, bundle: &BundleId) {
         let work = self.local.pending_mut(bundle);
         if let Some(moving) = work.and_then(|work| work.moving.as_mut()) {
@@ -310,7 +313,8 @@ impl Bundles {
         stage.fence() == Some(fence) && self.backoff(bundle, fence).is_none()
     }
 
-    /// The backoff for the ownership with this fence.
+    /// Returns the backoff after a failure of the bundle on this broker, if there is one for the
+    /// ownership with this fencing token.
     #[inline]
     pub(crate) fn backoff(&self, bundle: &BundleId, fence: Fence) -> Option<Backoff> {
         let backoff = self.backoffs.get(bundle).copied();
@@ -396,7 +400,7 @@ impl Bundles {
             || self.is_overdue(bundle)
     }
 
-    /// Whether nothing is open, except for bundles with an overdue hook.
+    /// Returns whether this broker has no open bundles, apart from those whose hook is overdue.
     pub(crate) fn is_idle(&self) -> bool {
         self.local.open_count() == self.runs.overdue_count()
     }

@@ -23,8 +23,9 @@ impl Ownership<'_> {
         self.pass_on(bundle, row, next);
     }
 
-    /// Writes the notice without which other brokers would count a failed attempt. Returns whether
-    /// the log has it, so that the assignment can be passed on.
+    /// Appends the notice that this broker declines an assignment, without which other brokers
+    /// would count a failed attempt. Returns whether the log already has the notice, so that the
+    /// assignment can be passed on.
     pub(super) fn announce_decline(&mut self, bundle: &BundleId, row: &Row) -> bool {
         if self.appends.has_step(bundle, row) {
             return false;

@@ -20,7 +20,7 @@ pub(crate) struct HookRuns {
     /// The last hook that the driver reported as called. The driver calls hooks in order, so later
     /// ones were still in its queue at that time.
     called: ReportedCall,
-    /// The hooks that the driver has queued again, by their new position.
+    /// Maps the new queue position of each hook that the driver has requeued to that hook's ID.
     requeued: IdMap<HookId, HookId>,
     releases: ReleaseQueue,
     /// The bundles whose next hook waits for [`Config::hooks_max`].
@@ -263,8 +263,9 @@ impl HookRuns {
             .map(|run| &run.bundle)
     }
 
-    /// Has the bundle's overdue `release` cancelled, if it has one, because this broker needs the
-    /// bundle again. Returns whether the caller should still wait for the hook to end.
+    /// Marks the bundle's overdue `release`, if it has one, for cancellation by the driver, because
+    /// this broker needs the bundle again. Returns whether the caller should still wait for the
+    /// hook to end.
     pub(crate) fn cancel_release(
         &mut self,
         view: &BrokerView,

@@ -469,7 +469,8 @@ impl Ownership<'_> {
         self.append_step(bundle, row, next);
     }
 
-    /// The broker that serves the bundle next, if its row names one other than this.
+    /// Returns the broker that the row names as its destination, or else as its holder. Returns
+    /// `None` if that is this broker or a reserved name, or if the row names neither.
     fn next_server(&self, row: &Row) -> Option<BrokerId> {
         let holder = row.record.holder().map(|holder| &holder.broker);
         let next = Destination::from_name(row.record.destination().or(holder)?).broker();

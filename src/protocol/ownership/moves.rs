@@ -28,7 +28,8 @@ pub(super) struct Move {
     version: Position,
     /// The fencing token of the old owner.
     fence: Fence,
-    /// The next owner, if it is a broker.
+    /// The broker that the bundle moves to, or `None` if the move has no destination or its
+    /// destination is a reserved name.
     destination: Option<BrokerId>,
     /// Whether a command's entry for this move is in flight. `Appends` tracks that only for the
     /// broker's own changes.

@@ -196,7 +196,9 @@ impl Ownership<'_> {
             .begin_queued(self.view, local, self.output, cause, origin);
     }
 
-    /// Reconciles `cause` again when the hook of one of these bundles ends, unless one is overdue.
+    /// Schedules `cause` to be reconciled again when the running hook of one of `bundles` ends. If
+    /// such a hook is overdue and no longer worth waiting for, cancels the transfer, split or merge
+    /// of `cause` instead.
     fn wait_for_hooks<'b>(
         &mut self,
         cause: &BundleId,
@@ -217,7 +219,8 @@ impl Ownership<'_> {
         self.reconcile_later(cause);
     }
 
-    /// Withdraws the offer of a bundle, or cancels its split: it is owned as before.
+    /// Withdraws the offer of a bundle, or cancels its split, by appending an `Owned` record for
+    /// its current holder.
     pub(super) fn cancel_change(&mut self, bundle: &BundleId, row: &Row) {
         if let Some(owner) = row.record.holder().cloned() {
             self.append_step(bundle, row, Record::Owned { owner });

@@ -75,7 +75,8 @@ struct Source {
     waiting: WaitList,
 }
 
-/// Moves that are measured together. Times are sums over those that have ended, in seconds.
+/// A group of moves whose pauses are measured together, to adjust the limit on concurrent moves.
+/// Its times are sums over the moves that have ended, in seconds.
 #[derive(Debug, Default)]
 struct Batch {
     /// The sequence number of the first move after this batch.

@@ -31,7 +31,8 @@ impl Ownership<'_> {
     }
 }
 
-/// Publishes a change that needs no other action of this broker.
+/// Updates the routing table for a row change that needs no other action of this broker, such as a
+/// move between two other brokers.
 pub(crate) fn publish_peer_change(publisher: &mut Publisher, me: &BrokerId, change: &RowChange) {
     let before = change.before.as_ref();
     let holding = peer_holding(change.after.as_ref());

@@ -27,7 +27,8 @@ struct End {
 }
 
 impl ReleaseQueue {
-    /// When a `release` ahead of this position last ended.
+    /// Returns the last time at which a `release` ended that was ahead of `position` in the
+    /// driver's queue of hooks.
     pub(super) fn last_end_before(&self, position: HookId) -> Option<Tick> {
         let ahead = self.ends.partition_point(|end| end.position < position);
         Some(self.ends.get(ahead.checked_sub(1)?)?.at)

@@ -70,7 +70,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// The broker that gets the next attempt at a bundle that nobody serves.
+    /// Chooses the broker, other than `except`, that makes the next attempt to open an unserved
+    /// bundle. Returns `None` if no broker is eligible, or the namespace is absent or being
+    /// deleted.
     pub(super) fn next_to_try(
         &mut self,
         bundle: &BundleId,

@@ -66,7 +66,9 @@ impl<'a> Requests<'a> {
         Ok(())
     }
 
-    /// Makes sure that the moves of a command start in time.
+    /// Tracks the moves that the operation `id` causes, so that they start in time for its
+    /// `deadline`. Does nothing unless the operation gives a bundle an owner, unloads it, or drains
+    /// a broker.
     fn watch_deadline(&mut self, id: OperationId, deadline: Tick) {
         match self.operations.subject(id) {
             Some(Subject::Bundle(bundle, Goal::OwnedBy(_) | Goal::Unloaded)) => {

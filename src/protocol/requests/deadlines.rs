@@ -34,8 +34,8 @@ const SLOW_DIVISOR: u32 = 20;
 /// tenth of the timeout.
 const SHRINK_FACTOR: u32 = 4;
 
-/// This many of the oldest hooks are assumed to run, and not to wait in a queue. Connection pools
-/// commonly have ten connections.
+/// The number of a batch's oldest unfinished hooks that are assumed to be running, rather than
+/// waiting in a queue. Connection pools commonly have ten connections.
 const RUNNING_HOOKS: usize = 8;
 
 /// The number of times that moves are checked within their timeout, unless [`INTERVAL_MIN`] or
@@ -57,7 +57,8 @@ struct Batch {
     began: Tick,
     timeout: Duration,
     interval: Duration,
-    /// Whether each move has a command of its own, and ends if that fails.
+    /// Whether each move of the batch was requested by a command of its own. Such a move is no
+    /// longer tracked once its bundle has no command in flight.
     has_commands: bool,
     /// The longest estimated run time of a hook in this batch. A hook is timed only while it is one
     /// of the [`RUNNING_HOOKS`] oldest, because newer ones are presumably queued.
@@ -219,7 +220,8 @@ impl Batch {
         });
     }
 
-    /// Drops the moves that have ended, and times the running hooks. Returns how many are waiting.
+    /// Drops the batch's moves that have ended, and times the running hooks. Returns the number of
+    /// moves that have not started yet.
     fn update(&mut self, view: &BrokerView) -> usize {
         // The version of each paused bundle, and its index among the moves that remain.
         let mut paused = Vec::new();

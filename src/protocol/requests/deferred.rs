@@ -21,7 +21,7 @@ pub(crate) struct DeferredAssignments(BTreeMap<(Namespace, u32), Assignment>);
 
 #[derive(Debug, Default)]
 struct Assignment {
-    /// The version of the free bundle; none if its namespace was absent.
+    /// The row version of the free bundle to assign, or `None` if its namespace did not exist.
     version: Option<Position>,
     destination: Option<BrokerId>,
 }

@@ -128,7 +128,8 @@ fn is_marked(view: &BrokerView, session: SessionToken) -> bool {
     info.is_some_and(|info| info.draining) && !SessionSignal::Undrained.is_set(&view.table, session)
 }
 
-/// Answers the drains whose broker is empty, once others serve what it had.
+/// Checks all drains in progress. A drain is answered once its broker is empty and other brokers
+/// serve its former bundles, or once it is superseded.
 pub(crate) fn check_all(operations: &mut Operations, view: &BrokerView, output: &mut Output) {
     if !operations.has_drains() {
         return;

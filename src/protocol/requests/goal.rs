@@ -53,7 +53,8 @@ pub(crate) enum Goal {
     Merged(BundleId),
 }
 
-/// The state of a command that takes several steps to start its bundle towards its goal.
+/// The state of a command that must append several changes, one at a time, before its bundle is on
+/// the way to the command's goal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Steering {
     pub(crate) reach: Reach,

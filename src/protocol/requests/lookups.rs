@@ -158,7 +158,8 @@ impl Requests<'_> {
     }
 }
 
-/// The broker that serves a bundle, if a lookup would name one at once.
+/// Returns an `Answer::Served` with the broker that serves a bundle, if a lookup would name one at
+/// once. Returns `None` otherwise.
 pub(crate) fn served_at(
     view: &BrokerView,
     holdings: &Holdings,

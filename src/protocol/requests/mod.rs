@@ -95,7 +95,8 @@ impl Requests<'_> {
         needs_list
     }
 
-    /// Answers a request that does not begin.
+    /// Sends `answer` for a request that is rejected before it starts, as the answer to a lookup or
+    /// to a command, whichever the request is.
     pub(crate) fn refuse(&mut self, ticket: Ticket, request: &Ask, answer: Answer) {
         if request.is_lookup() {
             self.output.answer_lookup(ticket, answer);

@@ -26,7 +26,7 @@ impl Lookup {
     }
 }
 
-/// The lookups that wait.
+/// The lookups that cannot be answered yet, indexed by ticket and by the bundle that they wait for.
 #[derive(Debug, Default)]
 pub(crate) struct WaitingLookups {
     waiting: BTreeMap<Ticket, (Lookup, BundleId)>,

@@ -9,7 +9,8 @@ pub(crate) struct Leaving {
     /// Whether a command drains this broker: it takes no bundles and gives away those that it has,
     /// until its process ends or the drain is undone.
     is_drained: bool,
-    /// The session whose drain has ended, until the log shows that.
+    /// This broker's session whose drain has ended, until the log has the signal that tells the
+    /// other members so.
     pub(crate) undraining: Option<SessionToken>,
     /// The pending check of whether this broker is being drained. A request to end the drain waits
     /// for its result.
@@ -54,8 +55,8 @@ pub(crate) enum DrainCheck {
 
 #[derive(Debug)]
 struct Closing {
-    /// The first member list requested after closing began. Bundles are handed over from then on: a
-    /// broker that left meanwhile must not get one.
+    /// The number of the first member list request after closing began. Handovers start only once
+    /// that list has arrived, so that no bundle goes to a broker that has left in the meantime.
     listed_from: u64,
     /// Whether the member list `listed_from` has arrived, so that handovers can start.
     hands_over: bool,
@@ -93,7 +94,8 @@ impl Leaving {
         begins
     }
 
-    /// Ends the drain; false if there is none.
+    /// Ends this broker's drain. Returns `false`, and changes nothing, if the broker is not drained
+    /// or is closing.
     pub(crate) fn end_drain(&mut self, session: Option<SessionToken>) -> bool {
         let ends = self.is_drained && self.closing.is_none();
         if ends {

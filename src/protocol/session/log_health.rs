@@ -88,7 +88,8 @@ impl LogHealth {
             .is_some_and(|stall| stall.read_to == self.read_to)
     }
 
-    /// Whether this leader was in office before the stall.
+    /// Returns whether this broker is stalled, and the leader with this epoch was already in office
+    /// when the stall was detected.
     pub(crate) fn predates_stall(&self, leader: Epoch) -> bool {
         self.stall
             .as_ref()

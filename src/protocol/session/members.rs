@@ -139,7 +139,8 @@ impl MemberList {
         }
     }
 
-    /// Sends the periodic request.
+    /// Sends the periodic request for the member list. It replaces any outstanding urgent request,
+    /// whose answer may have been lost.
     pub(crate) fn request_periodic(&mut self, read_to: Position, output: &mut Output) {
         // If the answer to an urgent request was lost, this one replaces it.
         self.urgent_request = None;

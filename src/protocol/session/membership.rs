@@ -79,7 +79,8 @@ impl Membership<'_> {
         }
     }
 
-    /// Begins the session that a request sent at `sent_at` has given.
+    /// Starts the session that the registry has granted with `token`, and schedules its renewal.
+    /// `sent_at` is when the registration was sent, from which the lease is counted.
     pub(crate) fn begin_session(&mut self, token: SessionToken, sent_at: Tick) {
         self.session.begin(LiveSession {
             holder: Holder::new(self.me.clone(), token),
@@ -155,8 +156,9 @@ impl Membership<'_> {
         self.list_members_within(left.mul_f64(1.0 + self.config.drift.max(0.0)));
     }
 
-    /// Repeats a failed request for the members, unless a later one is in flight. That also tells a
-    /// short outage from a single broken connection.
+    /// Schedules a retry of the member list request with the number `failed`, unless a later
+    /// request has been sent. The retry also distinguishes a short outage from a single broken
+    /// connection.
     pub(crate) fn retry_list(&mut self, failed: u64) {
         if failed + 1 == self.members.next_request() {
             self.list_members_within(self.retry_delay());

@@ -16,7 +16,8 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(crate) struct Session {
     alive: Option<LiveSession>,
-    /// When to ask for a session again if none has come. Earlier timers are stale.
+    /// The time of the next attempt to register, if the broker has no session by then. `Register`
+    /// timers that fire earlier are outdated.
     pub(crate) register_at: Tick,
     /// Whether a request for a session is unanswered.
     pub(crate) is_registering: bool,
@@ -146,7 +147,8 @@ impl Session {
         self.named.as_ref().filter(|named| named.token >= own)
     }
 
-    /// Whether the record of the live session, or of a later one, has been read.
+    /// Returns whether this broker has read the log's membership record of its live session, or of
+    /// a later session of the same broker.
     pub(crate) fn is_recorded(&self) -> bool {
         self.named().is_some()
     }

@@ -25,7 +25,7 @@ pub(crate) struct BrokerView {
     /// The last wall-clock time from the driver, and when it arrived. Used only for display.
     pub(crate) wall_clock: Option<(Tick, UnixTime)>,
     pub(crate) table: Table,
-    /// Whether the log has been read to its end once. Nothing is appended before.
+    /// Whether the broker has read the log to its end at least once. It appends nothing until then.
     pub(crate) caught_up: bool,
     /// The error that stopped entries from being applied.
     pub(crate) stopped: Option<Error>,
@@ -162,7 +162,8 @@ impl BrokerView {
         may_raise.then_some(version)
     }
 
-    /// How long after a session was seen dead its bundles may be taken.
+    /// Returns how long a takeover must wait after the session `dead` was first seen dead. The
+    /// delay depends on how the session ended.
     pub(crate) fn takeover_delay(&self, dead: &Holder) -> Duration {
         let end = match self.members.list() {
             // The registry of a reopened log no longer knows the session, but its process is gone.

@@ -39,7 +39,8 @@ impl Watcher {
         Ok(Self { messages, thread })
     }
 
-    /// Replaces the members to watch.
+    /// Tells the watcher's thread to watch the witness files of these members instead of the
+    /// previous ones. It watches none while the list has an expired session.
     pub(super) fn watch(&self, members: &Members) {
         let ids = if members.has_expired_session() {
             // No session is ended early while another has just expired, so there is nothing to

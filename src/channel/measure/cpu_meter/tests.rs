@@ -15,7 +15,8 @@ struct Broker {
     messages: u64,
 }
 
-/// Requests that finish after this many milliseconds of CPU time each.
+/// Returns the `Work` of `requests` successful requests that each take `millis` milliseconds of CPU
+/// time.
 fn finished(requests: f64, millis: f64) -> Work {
     let time = requests * millis / 1e3;
     Work {
@@ -49,7 +50,8 @@ impl Broker {
         broker
     }
 
-    /// Returns the loads of the bundles, and then the total.
+    /// Measures one period in which the process also uses `rest` thousandths of a core outside the
+    /// `bundles`. Returns the load of each bundle and then the total, in thousandths of a core.
     fn report(&mut self, rest: f64, bundles: &[Work]) -> Vec<u32> {
         let listed = Vec::from_iter(bundles.iter().map(|work| (LISTED, *work)));
         self.report_changes(rest, &listed)

@@ -22,8 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use turnover::Turnover;
 
-/// For this long after a broker has joined, its load report may show its startup. By default, a
-/// report covers a minute, and is up to 30 s old.
+/// The time after joining during which a broker's load report may still show the load of its
+/// startup. By default, a report covers a minute, and is up to 30 s old.
 const STARTUP_TIME: Duration = Duration::from_secs(120);
 
 /// How a session ended.
@@ -72,12 +72,13 @@ impl MemberHistory {
         self.last_departure
     }
 
-    /// The arrivals and departures outside crash loops.
+    /// Returns the latest arrivals and departures of the brokers that are not in a crash loop.
     pub(crate) const fn turnover(&self) -> &Turnover {
         &self.turnover
     }
 
-    /// When a broker joined, if it did so under a new name.
+    /// Returns the time at which a broker's current session began, if the broker's name was not
+    /// recently a member before that. Returns `None` for any other broker.
     pub(crate) fn new_since(&self, broker: &BrokerId) -> Option<Tick> {
         let sessions = self.brokers.get(broker)?;
         (sessions.start == Some(Start::New)).then_some(sessions.since)

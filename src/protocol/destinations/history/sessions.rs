@@ -36,7 +36,8 @@ pub(super) struct Sessions {
     /// The time at which the broker last joined or left.
     pub(super) since: Tick,
     early_exits: u32,
-    /// The longest of the sessions that ended early.
+    /// The longest duration among the broker's sessions that ended early. The session before a
+    /// first, isolated crash is not counted, because it says nothing about a crash loop.
     longest: Duration,
 }
 
@@ -79,7 +80,8 @@ impl Sessions {
         self.since = now;
     }
 
-    /// Accepts a crash loop that another broker has observed.
+    /// Marks the broker as being in a crash loop that another broker has observed. `longest` is the
+    /// duration of the longest recent session in that loop.
     pub(super) fn adopt_crash_loop(&mut self, longest: Duration) {
         self.early_exits = self.early_exits.max(EXITS_MAX);
         self.longest = self.longest.max(longest);

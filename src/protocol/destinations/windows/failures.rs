@@ -58,7 +58,8 @@ impl Windows {
             .map_or(WindowState::Open, |timed| timed.window.state(now))
     }
 
-    /// Starts the backoffs of new failures. Returns whether the record of any broker has changed.
+    /// Copies the brokers' failures from the table if they have changed, and starts a backoff for
+    /// each new failure. Returns whether the record of any broker has changed.
     #[inline]
     pub(crate) fn follow(&mut self, now: Tick, table: &Table) -> bool {
         let has_changed = self.version != table.broker_attempts_version();

@@ -49,7 +49,8 @@ pub struct Holdings {
 /// Which session holds a bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Holding {
-    /// This broker's session if it holds the bundle, or another one that serves it. Otherwise 0.
+    /// The session that the bundle is routed to: this broker's session if it holds the bundle, or
+    /// the session of another broker that serves it. It is 0 if neither applies.
     pub(crate) session: SessionToken,
     /// The stage of the bundle, if this broker holds it.
     pub(crate) hold: Option<Hold>,

@@ -47,7 +47,8 @@ pub(crate) struct Drain {
     /// Whether a member list has shown the broker as draining. From then on, it gets no new
     /// bundles.
     pub(crate) is_marked: bool,
-    /// Whether the broker was already drained, and so may have given bundles away long ago.
+    /// Whether the broker was already marked as draining when this command began. It may then have
+    /// given bundles away long before the command.
     pub(crate) is_repeated: bool,
     pub(crate) outgoing: OutgoingBundles,
 }
@@ -61,8 +62,8 @@ struct Operation {
     tickets: Tickets,
     /// Whether `Operations::check` has run for this operation at least once.
     is_checked: bool,
-    /// Whether the operation joined a change that was already in the log, and so does not know its
-    /// age.
+    /// Whether the operation joined a change that was already in the log, and so does not know how
+    /// long ago that change was made.
     joined_late: bool,
     /// Whether the operator has chosen not to wait for `release`.
     is_forced: bool,
@@ -171,7 +172,8 @@ impl Operations {
         self.find_goal(bundle, |other| other == goal)
     }
 
-    /// The assignment of the bundle that is in flight, to any broker.
+    /// Returns the operation in flight whose goal is that a particular broker, whichever it is,
+    /// owns the bundle.
     pub(crate) fn assignment_of(&self, bundle: &BundleId) -> Option<OperationId> {
         self.find_goal(bundle, |goal| matches!(goal, Goal::OwnedBy(_)))
     }
@@ -248,7 +250,7 @@ impl Operations {
         }
     }
 
-    /// Lets a request wait for an operation.
+    /// Adds the request with this ticket to those that are answered when the operation `id` ends.
     pub(crate) fn join(&mut self, id: OperationId, ticket: Ticket) {
         if let Some(operation) = self.all.get_mut(&id) {
             operation.tickets.insert(ticket);
