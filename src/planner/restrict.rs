@@ -4,7 +4,8 @@ use super::Constraints;
 use crate::ids::{BrokerId, Namespace};
 use std::collections::BTreeSet;
 
-/// Allows a namespace on exactly these brokers, in place of those that it was allowed on.
+/// Changes `constraints` so that `namespace` may use exactly `brokers`, in place of the brokers
+/// that it was allowed to use before.
 pub fn restrict_namespace(
     constraints: &mut Constraints,
     namespace: &Namespace,

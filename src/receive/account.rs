@@ -58,8 +58,9 @@ impl QueueAccount {
         &self.limit
     }
 
-    /// Whether the queue may grow. If not, and if it holds less than its share, asks queues that
-    /// hold more than theirs to shrink.
+    /// Returns whether memory usage is low enough for the queue to grow. If it is not, and the
+    /// queue holds less than its fair share, this also asks the queues that hold more than theirs
+    /// to shrink.
     pub(super) fn may_grow(&mut self) -> bool {
         let is_allowed = self.limit.may_grow();
         if !is_allowed && self.charged < self.limit.fair_share() {
@@ -95,7 +96,8 @@ impl QueueAccount {
         usize::try_from(fitting).ok()
     }
 
-    /// Whether twice as much as the queue holds would fit in its fair share.
+    /// Whether the queue would stay within its fair share of the memory limit if it held twice as
+    /// many bytes.
     pub(super) fn has_room_to_double(&self) -> bool {
         self.charged <= self.limit.fair_share() / 2
     }
@@ -113,7 +115,8 @@ impl QueueAccount {
         self.limit.is_exceeded()
     }
 
-    /// Refunds removed items. Returns how many bytes to release once the queue's lock is released.
+    /// Subtracts the `bytes` of removed items from the account. Returns how many bytes the caller
+    /// must release to the memory limit after unlocking the queue.
     pub(super) fn refund(&mut self, bytes: u64) -> u64 {
         self.charged -= bytes;
         let idle = self.reserved - self.charged;

@@ -32,7 +32,8 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// Whether this many items and bytes make a batch.
+    /// Whether `count` items with a total size of `bytes` complete a batch, by reaching either of
+    /// its size limits.
     pub(super) fn is_full(&self, count: usize, bytes: usize) -> bool {
         count >= self.count_max.max(1) || bytes >= self.bytes_max
     }

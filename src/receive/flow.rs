@@ -94,7 +94,9 @@ impl Flow {
         self.size.saturating_mul(2).min(self.size_max)
     }
 
-    /// How many items the queue may come to hold. It exceeds the size for a while after shrinking.
+    /// Returns how many items the queue may come to hold: its size or, if that is more, its items
+    /// plus the unused permits. The latter can exceed the size for a while after the queue has
+    /// shrunk.
     pub(crate) fn slots(&self) -> usize {
         self.size.max(self.held + self.queued)
     }
@@ -128,8 +130,8 @@ impl Flow {
         self.was_full
     }
 
-    /// Adds an item, with a permit if there is one. Callers that need a permit check
-    /// [`held`](Self::held) first.
+    /// Counts an added item, and uses up one of the producer's permits if it has any. Callers that
+    /// need a permit check [`held`](Self::held) first.
     pub(crate) fn put(&mut self) {
         self.held = self.held.saturating_sub(1);
         self.queued += 1;
@@ -137,7 +139,8 @@ impl Flow {
         self.was_full = self.queued + self.spent >= self.size;
     }
 
-    /// Removes items. Returns how many permits this grants.
+    /// Counts the removal of `count` items from the queue. Returns how many permits are granted to
+    /// the producer as a result.
     pub(crate) fn take(&mut self, count: usize) -> usize {
         assert!(
             count <= self.queued,
@@ -209,7 +212,8 @@ impl Flow {
         }
     }
 
-    /// Resets the permits for a producer that holds none. Returns how many it gets.
+    /// Resets the permits for a producer that has lost all of its own, as after a reconnect.
+    /// Returns how many it is granted: one for each free slot.
     pub(crate) fn restart(&mut self) -> usize {
         self.spent = 0;
         self.held = self.size.saturating_sub(self.queued);

@@ -142,8 +142,8 @@ impl<T> QueueState<T> {
             || (self.flow.held() == 0 && !self.items.is_empty())
     }
 
-    /// Adds an item, or returns it. Does not apply memory pressure again, so that the permit that
-    /// the caller saw is still there.
+    /// Adds an item to the queue, or returns it as the error if the queue does not accept it. Does
+    /// not apply memory pressure again, so that the permit that the caller saw is still there.
     pub(super) fn put(
         &mut self,
         item: T,
@@ -195,7 +195,8 @@ impl<T> QueueState<T> {
         }
     }
 
-    /// Removes the oldest item. If there is none, this counts as a request for more.
+    /// Removes the oldest item. If the queue is open but empty, the call counts as demand for more
+    /// items, which may grow the queue.
     pub(super) fn take(&mut self, deferred: &mut Deferred) -> TakeResult<T> {
         self.apply_memory_pressure();
         let Some((item, bytes)) = self.items.pop_front() else {
@@ -296,7 +297,8 @@ impl<T> QueueState<T> {
         }
     }
 
-    /// Passes on new permits, unless the queue is closed for new items.
+    /// Adds `granted` new permits, and the wake-up of waiting producers, to the `deferred` work.
+    /// Grants nothing if the queue is closed for new items.
     fn issue_permits(&mut self, granted: usize, deferred: &mut Deferred) {
         if let Some(commitment) = &mut self.commitment {
             commitment.update(&self.flow, granted > 0);
@@ -343,7 +345,8 @@ impl<T> QueueState<T> {
         (self.wake_all_and_release(bytes), items)
     }
 
-    /// Wakes all waiters, and releases this many bytes.
+    /// Returns the deferred work for a queue that is finished or closed: waking all waiters, and
+    /// releasing the `bytes` of its removed items and its unused reserve of memory.
     fn wake_all_and_release(&mut self, bytes: usize) -> Deferred {
         self.commitment = None;
         let account = self.account.as_mut();

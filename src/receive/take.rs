@@ -33,7 +33,8 @@ pub(super) trait TakeMode<T> {
     /// Returns the condition variable on which threads wait in this mode.
     fn condvar(shared: &Shared<T>) -> &Condvar;
 
-    /// Wakes another waiter, because one was woken and then cancelled.
+    /// Wakes the next consumer that waits in this mode. It is called when a woken consumer is
+    /// cancelled, so that the wake-up is not lost.
     fn wake_next(state: &mut QueueState<T>) -> Deferred;
 }
 

@@ -97,7 +97,8 @@ impl Usage {
             .is_none_or(|limit| hundredths(used) < percent_of(limit, GROWTH_STOPS_PERCENT))
     }
 
-    /// Raises the pressure level to match this usage. Each level halves the queues once.
+    /// Raises the pressure level to match a usage of `used` bytes. Each new level asks all queues
+    /// to halve their size once.
     fn raise_pressure_level(&self, used: u64) {
         let Some(limit) = self.limit else { return };
         if used > limit {
@@ -117,7 +118,7 @@ impl Usage {
     }
 }
 
-/// A share of the limit in hundredths of a byte, to avoid rounding.
+/// Returns `percent` percent of `limit`, in hundredths of a byte to avoid rounding.
 fn percent_of(limit: u64, percent: u64) -> u128 {
     u128::from(limit) * u128::from(percent)
 }

@@ -63,15 +63,16 @@ impl Waiters {
         key
     }
 
-    /// Removes a task. Returns whether it still waited; if not, it was woken before.
+    /// Removes a waiting task. Returns `true` if it was still waiting, or `false` if it had already
+    /// been woken.
     pub(super) fn remove_task(&mut self, key: WaiterKey) -> bool {
         let before = self.tasks.len();
         self.tasks.retain(|(existing, _)| *existing != key);
         self.tasks.len() < before
     }
 
-    /// Wakes up to this many threads and as many tasks. It is unknown which of them runs first; one
-    /// that finds nothing waits again.
+    /// Returns the waiters to wake: up to `count` threads, and up to `count` tasks. It is unknown
+    /// which of them runs first, so a waiter that finds its condition unmet waits again.
     pub(super) fn wake(&mut self, count: usize) -> Woken {
         if self.count() == 0 {
             return Woken::default();

@@ -130,7 +130,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Replaces a stop reason by a more precise one, for all brokers that have it.
+    /// Replaces the stop reason `instead_of` with the more precise one that `better` returns, for
+    /// every broker that was stopped for that reason.
     pub(crate) fn explain(&mut self, instead_of: &StopReason, better: impl Fn() -> StopReason) {
         for verdict in self.plan.brokers.values_mut() {
             if verdict.stopped.as_ref() == Some(instead_of) {
@@ -233,8 +234,9 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Returns a filter for [`Draft::shed`] that takes bundles until `wanted` is reached, and at least
-/// one: the last bundle may exceed the amount.
+/// Returns a filter for [`Draft::shed`] that takes bundles until their total traffic reaches
+/// `wanted`. It always takes at least one bundle, and the last one may bring the total above
+/// `wanted`.
 pub(crate) fn until(wanted: f64) -> impl FnMut(f64) -> Option<KeepReason> {
     let mut collected = 0.0;
     let mut any = false;

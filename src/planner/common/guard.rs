@@ -169,8 +169,8 @@ impl<'a> Guard<'a> {
     }
 
     /// Returns the traffic of the smallest movable bundle that exceeds `amount` by a factor of at
-    /// most `OVERSHOOT_MAX`. If no smaller bundle can move, that one still makes two brokers more
-    /// even.
+    /// most `OVERSHOOT_MAX`. If no bundle within `amount` can move, moving this larger bundle still
+    /// makes two brokers more even.
     pub(crate) fn next_larger(
         &self,
         broker: &'a BrokerLoad,

@@ -284,8 +284,9 @@ impl<'a> Rebalancer<'a> {
         self.participants.get(found.ok()?)
     }
 
-    /// Finds the first destination that is allowed to own a bundle, so that both brokers are better
-    /// off.
+    /// Finds the first broker in rank order that is allowed to own a bundle, and to which the move
+    /// would improve the balance. Returns its index and the resulting loads, or else why the bundle
+    /// stays.
     fn find_destination(
         &mut self,
         from: usize,
@@ -359,7 +360,8 @@ impl<'a> Rebalancer<'a> {
         Err(rule)
     }
 
-    /// Returns the brokers listed for a namespace, by rank; `None` if none are listed.
+    /// Returns the participants that the constraints list as allowed for a namespace, as sorted
+    /// entries of `order`. Returns `None` if the namespace has no such list.
     fn listed(&self, namespace: &Namespace) -> Option<Vec<(u64, usize)>> {
         let listed = self.draft.guard.legality.listed(namespace)?;
         let participants = listed.filter_map(|id| self.participant(id));

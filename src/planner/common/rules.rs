@@ -11,7 +11,8 @@ pub(crate) struct Rules<'a> {
     constraints: &'a Constraints,
     /// For each namespace with a list of allowed brokers, the listed brokers that it may use now.
     allowed: BTreeMap<&'a Namespace, BTreeSet<&'a BrokerId>>,
-    /// Brokers that are primary for a namespace.
+    /// The brokers that are primary for some namespace, and so take no bundles of namespaces that
+    /// have no list of allowed brokers.
     taken: BTreeSet<&'a BrokerId>,
     group_of: BTreeMap<&'a Namespace, &'a str>,
 }

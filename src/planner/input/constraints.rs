@@ -230,7 +230,8 @@ impl Constraints {
         self.topics_max.is_some() || !self.anti_affinity.is_empty()
     }
 
-    /// Whether the bundles of a namespace stay where they are.
+    /// Whether the bundles of a namespace must not be moved, because the namespace or its job is
+    /// excluded, or because it is a broker's heartbeat namespace.
     pub(crate) fn excludes(&self, namespace: &Namespace) -> bool {
         let excluded = &self.excluded_namespaces;
         excluded.contains(namespace)

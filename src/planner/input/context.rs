@@ -21,7 +21,7 @@ pub struct Context {
     pub hand_overs: BTreeMap<BundleId, Duration>,
     /// How many moves the plan may hold.
     pub budget: Budget,
-    /// The time since the round before; `None` if it is unknown.
+    /// The time since the previous planning round; `None` if it is unknown.
     pub elapsed: Option<Duration>,
     /// The time since this leader's first round. With `None`, the first reports are assumed to show
     /// sustained load.

@@ -151,7 +151,8 @@ impl BrokerLoad {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BundleLoad {
-    /// The bundle's traffic, averaged over the last few samples (10 in Apache Pulsar).
+    /// The bundle's recent traffic. deedbook's built-in meters report the average over the last two
+    /// report intervals, and Apache Pulsar the average over its last 10 samples.
     pub short_term: Traffic,
     /// The bundle's traffic, averaged over many samples (1000 in Apache Pulsar); `None` if the
     /// broker keeps no such average.

@@ -80,7 +80,9 @@ pub struct BrokerVerdict {
     pub bundles: usize,
     /// Why the broker sheds no bundles; `None` if it sheds at least one.
     pub stopped: Option<StopReason>,
-    /// Why bundles should leave the broker, for strategies that look at one broker at a time.
+    /// Why bundles should leave the broker. Strategies that look at one broker at a time set this
+    /// field. With other strategies too, it is set if the broker sheds only to repair a violated
+    /// constraint, or to probe an avoided broker.
     pub triggered: Option<Trigger>,
     /// How much traffic should leave the broker, for strategies that look at one broker at a time;
     /// `None` if the strategy did not get that far.

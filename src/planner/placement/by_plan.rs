@@ -54,7 +54,8 @@ impl ByPlan {
         Self::default()
     }
 
-    /// Whether a broker is still a good destination.
+    /// Whether a broker may still be used as a planned destination, because its last score is
+    /// unknown or at most `OVERLOADED_POINTS`.
     fn is_usable(&self, broker: &BrokerId) -> bool {
         let points = self.expected_loads.reported(broker);
         points.is_none_or(|points| points <= Self::OVERLOADED_POINTS)

@@ -70,7 +70,8 @@ impl ExpectedLoads {
         entry.placed = entry.placed.saturating_add(1);
     }
 
-    /// Returns the expected load, and the number of bundles placed since the report.
+    /// Returns a broker's expected load, and the number of bundles placed on it since its last
+    /// report. The load includes those bundles, and is infinite if the reported load is unknown.
     fn expected(&self, broker: &BrokerId) -> (f64, u32) {
         let ExpectedLoad { load, placed } = self.brokers.get(broker).copied().unwrap_or_default();
         let added = f64::from(placed) * self.bundle_load;

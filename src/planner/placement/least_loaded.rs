@@ -86,7 +86,8 @@ impl LeastLoaded {
         )
     }
 
-    /// Returns the load of a broker, smoothed if this placement does that.
+    /// Returns a broker's load by this placement's measure, or `None` if its report has no valid
+    /// value for that measure. Resource usage is smoothed with the broker's earlier reports.
     fn load(&mut self, broker: &BrokerId, broker_load: &BrokerLoad) -> Option<f64> {
         match self.measure {
             Measure::Usage(config) => {

@@ -58,7 +58,7 @@ pub struct LeastResourceUsage {
     usage: BTreeMap<BrokerId, f64>,
 }
 
-/// The report of a broker.
+/// The parts of a broker's load report that `LeastResourceUsage` needs.
 #[derive(Clone, Copy, Debug)]
 struct Reported {
     /// The weighted usage of the broker's most used resource, where 1.0 is fully used.

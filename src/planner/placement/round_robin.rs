@@ -3,7 +3,7 @@
 use super::Placement;
 use crate::ids::{BrokerId, BundleId};
 
-/// The last turn before the count starts again.
+/// The highest value of the round-robin counter, after which it wraps to 0.
 const TURN_MAX: u32 = i32::MAX as u32;
 
 /// Returns one candidate after the other, whatever their load.

@@ -19,7 +19,8 @@ struct JobCounts {
     counts: IdMap<BrokerId, IdMap<Namespace, usize>>,
 }
 
-/// Orders the brokers for a partition, the best first.
+/// A broker's numbers of partitions, of one job and of all jobs. As a sort key, it puts the best
+/// broker for a partition of that job first.
 #[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Fullness {
     of_job: usize,

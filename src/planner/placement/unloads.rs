@@ -41,7 +41,8 @@ impl Plan {
         }
     }
 
-    /// Records that a bundle stays although it should have left.
+    /// Records in the plan that the bundle of `unload` stays on its broker, because the rule
+    /// `barred` leaves it no destination.
     fn keep(&mut self, unload: Unload, barred: DenyReason) {
         let leaves = |from: &BrokerId| self.moves.iter().any(|moving| moving.from == *from);
         let others = !leaves(&unload.from);
@@ -57,7 +58,8 @@ impl Plan {
     }
 }
 
-/// Returns the move to a destination, with the expected scores.
+/// Converts `unload` into a move to the broker `to`, with the expected scores of both brokers, and
+/// updates their `projections`.
 fn moving<'a>(
     unload: Unload,
     to: BrokerId,

@@ -134,7 +134,8 @@ pub fn cut_by_traffic(range: KeyRange, topics: &[TopicLoad], limits: PartLimits)
     cuts_inside(range, cuts)
 }
 
-/// Returns the middle of two keys, above the lower one: a cut belongs to the upper part.
+/// Returns the cut midway between two keys. The cut is always greater than `below`, because the key
+/// at a cut belongs to the upper part.
 const fn between(below: u32, above: u32) -> u32 {
     let middle = below + (above - below) / 2;
     if middle > below { middle } else { above }
@@ -144,7 +145,7 @@ fn inside(range: KeyRange, keys: impl Iterator<Item = u32>) -> Vec<u32> {
     keys.filter(|key| range.contains(*key)).collect()
 }
 
-/// Returns the cuts that leave keys on both sides.
+/// Returns the `cuts` that lie strictly inside `range`, or `None` if there are none.
 fn cuts_inside(range: KeyRange, cuts: Vec<u32>) -> Option<Cuts> {
     let cuts: Vec<_> = cuts
         .into_iter()

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// How many bundles are compared on each side of the best size.
+/// How many bundles are compared on each side of the ideal size for a move: this many lighter ones,
+/// and as many heavier ones.
 const CANDIDATES_PER_SIDE: usize = 32;
 
 /// The settings of the greedy strategy. The defaults are those of Uber's shard manager.
@@ -169,8 +170,9 @@ fn next<'a>(
     None
 }
 
-/// Returns the move that lowers the squares of two scores most. They fall with the size of the
-/// bundle and then rise, so only the bundles around that turning point are compared.
+/// Returns the move from `from` to `to` that most lowers the sum of the squares of their scores, or
+/// `None` if no move lowers it. As the bundle's size grows, that sum first falls and then rises, so
+/// only the bundles around the turning point are compared.
 fn best_move<'a>(model: &mut Model<'a>, from: usize, to: usize) -> Option<Step<'a>> {
     let hot = model.node(from).score();
     let cold = model.node(to).score();

@@ -125,7 +125,9 @@ impl ModularLeader {
         }))
     }
 
-    /// Adopts the settings that Pulsar's strategies share with the leader and its placement.
+    /// Returns this leader and the settings of its placement, both with the values from `settings`
+    /// that Pulsar's strategies share with them: the weights, the history ratio and the overload
+    /// limit.
     fn with(mut self, settings: &Settings) -> (Self, UsageConfig) {
         let mut usage = UsageConfig::default();
         match settings {
@@ -282,7 +284,8 @@ impl<'a> Review<'a> {
         listed.is_none_or(|mut listed| listed.any(|broker| broker == owner))
     }
 
-    /// Returns the brokers with the fewest bundles of a namespace; all, if nothing is counted.
+    /// Returns those of `brokers` that have the fewest bundles of `namespace`, or all of them if
+    /// the leader does not count bundles.
     fn with_fewest(&self, namespace: &Namespace, brokers: &[&'a BrokerId]) -> Vec<&'a BrokerId> {
         let count = |broker: &BrokerId| self.counts.get(&(namespace, broker)).copied();
         let fewest = brokers.iter().map(|broker| count(broker)).min().flatten();

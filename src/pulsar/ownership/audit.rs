@@ -164,9 +164,9 @@ impl Audit {
         cover(self.rows_of(namespace))
     }
 
-    /// Returns the bundles that differ in another audit: by state, by broker, or because one audit
-    /// lacks them. Each item has the bundle, its row here and its row in `other`. Versions are not
-    /// compared.
+    /// Returns the bundles on which this audit and `other` differ: by state, by broker, or because
+    /// one audit lacks them. Each item has the bundle, its row in this audit and its row in
+    /// `other`. Versions are not compared.
     pub fn differences<'a>(
         &'a self,
         other: &'a Self,

@@ -65,8 +65,8 @@ pub fn merge(
     Ok(cluster)
 }
 
-/// Sorts equally old readings by their content, and equal reports by their notes, so that the
-/// result does not depend on the order of the input.
+/// Orders load reports by time, the newest first. Ties are broken by the content of the reports and
+/// then by their notes, so that the result does not depend on the order of the input.
 fn newest_first(a: &Reading, b: &Reading) -> Ordering {
     let by_time = b.report.updated_ms.cmp(&a.report.updated_ms);
     by_time
@@ -81,7 +81,9 @@ fn texts(notes: &[Note]) -> impl Iterator<Item = String> {
 }
 
 impl ClusterReports {
-    /// Adds a report that is not newer than the reports before it.
+    /// Adds a broker's report to the cluster, without the bundles that earlier reports have claimed
+    /// in `claims`. Ignores the report if the broker already has one. Reports must be added newest
+    /// first.
     fn add(&mut self, reading: Reading, claims: &mut BTreeMap<BundleId, BrokerId>) {
         let Reading { mut report, notes } = reading;
         let broker = report.broker.clone();

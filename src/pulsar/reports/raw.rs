@@ -123,7 +123,7 @@ impl RawResources {
     }
 }
 
-/// Replaces the value, unless the new one is missing.
+/// Stores `value` in `slot` if it is `Some`, and otherwise leaves `slot` unchanged.
 fn replace<T>(slot: &mut Option<T>, value: Option<T>) {
     if value.is_some() {
         *slot = value;
@@ -157,8 +157,8 @@ pub(super) struct RawStats {
     pub(super) consumer_count: Number,
 }
 
-/// The elements of a list, or the entries of an object as pairs. Elements beyond the limit are only
-/// counted.
+/// A deserialized list, or the entries of an object as pairs, with a limit on its length. Elements
+/// beyond the limit are counted, but not kept.
 #[derive(Debug)]
 pub(super) struct Capped<T> {
     pub(super) kept: Vec<T>,

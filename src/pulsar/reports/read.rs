@@ -19,7 +19,8 @@ const NUMBER_MAX: f64 = 1e18;
 /// fields hold message rates.
 const SUM_SHARE_MIN: f64 = 0.99;
 
-/// The names of a resource, its usage and its limit.
+/// Expands to the three field names of a resource in a report, such as `cpu`, `cpu.usage` and
+/// `cpu.limit`.
 macro_rules! fields {
     ($name:literal) => {
         [$name, concat!($name, ".usage"), concat!($name, ".limit")]

@@ -162,8 +162,8 @@ impl LoadTopics {
         Ok(brokers.entry(broker).or_default())
     }
 
-    /// Returns the messages per second that each broker published last, also if it has withdrawn
-    /// them.
+    /// Returns the last message rate that each broker has published, in messages per second, even
+    /// if the broker has since withdrawn its load.
     #[doc(hidden)]
     #[must_use]
     pub fn message_rates(&self) -> BTreeMap<BrokerId, f64> {

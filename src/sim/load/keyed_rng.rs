@@ -3,7 +3,8 @@
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-/// Derives random numbers from the seed, a purpose, a stream and an index.
+/// A stateless random number generator, which derives each number from the seed, a purpose, a
+/// stream and an index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::sim) struct KeyedRng {
     seed: u64,

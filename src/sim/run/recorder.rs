@@ -195,7 +195,8 @@ struct Departures {
 }
 
 impl Departures {
-    /// Records a move, and returns whether it undoes an earlier one.
+    /// Records the move of a bundle, and returns whether it undoes an earlier move, because the
+    /// bundle left the broker `to` no longer than `within` ago.
     fn note(&mut self, at: Duration, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
         self.left.insert((bundle.clone(), from.clone()), at);
         let left = self.left.remove(&(bundle.clone(), to.clone()));

@@ -20,7 +20,7 @@ pub(super) fn expect_eq<T: PartialEq + fmt::Debug>(guarantee: &str, found: T, ex
     }
 }
 
-/// Returns the value, or panics with the violated guarantee.
+/// Unwraps `result`. If it is an error, panics with a message that names the violated `guarantee`.
 #[track_caller]
 pub(super) fn expect_ok<T, E: fmt::Display>(guarantee: &str, result: Result<T, E>) -> T {
     match result {

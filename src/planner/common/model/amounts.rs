@@ -87,7 +87,7 @@ impl Amounts {
         column.filter(|amount| !amount.is_nan()).sum()
     }
 
-    /// Returns the sum of some rows in each dimension.
+    /// Returns the total load of the bundles in `rows`, with one sum for each dimension.
     pub(in crate::planner) fn sums(&self, rows: Range<usize>) -> Vec<f64> {
         let rows = self.rows().skip(rows.start).take(rows.len());
         let sum = |index: usize| rows.clone().filter_map(|row| row.get(index)).sum();

@@ -139,7 +139,8 @@ impl<'a> Model<'a> {
         self.order.iter().map(|(_, index)| *index)
     }
 
-    /// Returns the node before this one in [`coldest_first`](Self::coldest_first).
+    /// Returns the index of the broker that precedes the one at `index` in
+    /// [`coldest_first`](Self::coldest_first), or `None` if there is no colder broker.
     pub(in crate::planner) fn next_colder(&self, index: usize) -> Option<usize> {
         let mut colder = self
             .order
@@ -176,14 +177,16 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Returns the name of a dimension.
+    /// Returns the name of the resource or metric with the index `dimension`, or an empty string if
+    /// there is none.
     pub(in crate::planner) fn name(&self, dimension: usize) -> String {
         self.dimensions
             .get(dimension)
             .map_or_else(String::new, |dimension| dimension.name.clone())
     }
 
-    /// Returns the index of a dimension.
+    /// Returns the index of the resource or metric called `name`, or `None` if the model has no
+    /// such dimension.
     pub(in crate::planner) fn dimension(&self, name: &str) -> Option<usize> {
         self.dimensions
             .iter()

@@ -39,7 +39,8 @@ pub(in crate::planner) struct Dimension {
     limit: f64,
     /// Whether any broker reports a limit. Without one, points only compare the brokers.
     pub(in crate::planner) has_limit: bool,
-    /// How the amount of a bundle follows from its traffic; `None` if brokers list the amounts.
+    /// The rates that convert a bundle's traffic into its load in this dimension. `None` if that
+    /// load is not inferred, as when brokers report it for each bundle.
     rates: Option<Rates>,
 }
 
@@ -95,7 +96,7 @@ impl<'a> Report<'a> {
         load.brokers.iter().map(report).collect()
     }
 
-    /// Returns the value of a label.
+    /// Returns the value of the broker's label `key`, or `None` if the broker has no such label.
     pub(in crate::planner) fn label(&self, key: &str) -> Option<&'a str> {
         self.profile?.labels.get(key).map(String::as_str)
     }

@@ -27,7 +27,8 @@ struct MetricAmount {
 }
 
 impl Footprint {
-    /// Estimates the footprints of the selected bundles, each with the broker that reports it.
+    /// Estimates the footprint of each bundle that `is_selected` accepts. Returns each footprint
+    /// with its bundle and the broker that reports that bundle.
     pub(crate) fn measure(
         load: &ClusterLoad,
         profiles: &Profiles,

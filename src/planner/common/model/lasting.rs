@@ -102,15 +102,17 @@ impl<'a> LastingLoad<'a> {
         self.uncertainties.get(broker).copied().unwrap_or_default()
     }
 
-    /// Returns the reported traffic of a bundle; `None` if it needs no lookup, because all
-    /// estimates equal the reports.
+    /// Returns a bundle's traffic as `broker` reported it, rather than its estimate. Returns `None`
+    /// if that traffic is unknown, or if all estimates equal the reports, so that there is nothing
+    /// to correct.
     pub(crate) fn present(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Traffic> {
         self.estimated.as_ref()?;
         let load = self.reported.brokers.get(broker)?.bundles.get(bundle)?;
         load.map(|load| load.short_term)
     }
 
-    /// Puts the reported scores and traffic into a plan, and the lasting scores beside them.
+    /// Replaces the estimated scores and traffic in `plan` with the reported ones. An estimated
+    /// score that differs is kept in the verdict's `smoothed`, unless that field is already set.
     pub(crate) fn restore_reported(&self, plan: &mut Plan) {
         for planned in &mut plan.moves {
             planned.load = self
@@ -145,7 +147,8 @@ fn differs_from_report(node: &Node<'_>) -> bool {
         .any(|gauge| gauge.surplus.abs() > ROUNDING * gauge.usage)
 }
 
-/// Returns the reports with the estimates of the nodes in them. Reuses the memory of `spare`.
+/// Returns a copy of the reports in which the estimated sustained loads from `nodes` replace the
+/// reported loads. Reuses the memory of `spare`.
 fn estimate_reports(
     reported: &ClusterLoad,
     nodes: &[Node<'_>],

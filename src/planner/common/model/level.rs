@@ -34,7 +34,8 @@ pub(in crate::planner) struct Smoothing {
     pub(super) short_weight: f64,
     /// Whether a bundle has changed its broker since the previous round.
     pub(super) follows_moves: bool,
-    /// A configured weight of history in each round. It replaces [`MEMORY`].
+    /// The configured weight that each round gives to the previous average. If it is set, it is
+    /// used instead of the time constant [`MEMORY`].
     pub(in crate::planner) history_ratio: Option<f64>,
     /// For how many rounds the jump of a bundle is ignored as a possible burst.
     pub(in crate::planner) burst_rounds: u16,

@@ -60,7 +60,8 @@ impl Scaling {
         factor
     }
 
-    /// Records a round without a report. The next one shows whether the broker has kept up.
+    /// Records a round in which the broker sent no report, by adding the cluster's growth to its
+    /// lag. The broker's next report shows whether its load has kept up with that growth.
     pub(super) fn miss_round(&mut self, trend: &Trend) {
         self.lag = Some(self.lag.unwrap_or(1.0) * trend.growth);
         self.burst_growth = trend.may_be_burst().then_some(self.burst_growth());

@@ -146,8 +146,9 @@ fn shared_by_all_but(exceptions: usize, factors: impl Iterator<Item = f64>) -> f
     }
 }
 
-/// Returns the mean growth. The median alone would be too low in every round, because load bursts
-/// upwards. Each broker counts only within its noise of the median, which keeps local steps out.
+/// Returns the mean of the brokers' growth factors, each clamped to within that broker's noise of
+/// `median`, so that a step on a single broker does not distort it. The median alone would be too
+/// low in every round, because load bursts upwards.
 fn mean_around(median: f64, brokers: &[Growth]) -> f64 {
     score::average(brokers.iter().map(|broker| {
         let margin = median * broker.tolerance;

@@ -81,7 +81,9 @@ pub enum KeepReason {
     TooExpensive {
         /// For how many seconds the move would disrupt the bundle.
         seconds: f64,
-        /// By how many points the move would lower the score of the broker that serves the bundle.
+        /// The gain of the move, in points: the source's score before the move minus the
+        /// destination's score after it. The gain can be lower between machines of different sizes,
+        /// and a `prefer` rule can raise or lower it by `preference_points`.
         gain: f64,
         /// Within how many seconds a move must repay its cost.
         payback: f64,

@@ -50,7 +50,7 @@ impl fmt::Display for Measure {
 /// How many rounds in a row reached a threshold, and how many are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Hits {
-    /// The number of consecutive rounds that reached the threshold, including this one.
+    /// The number of consecutive rounds that reached the threshold, including the current round.
     pub count: u32,
     /// The number of consecutive rounds that must reach the threshold before bundles move.
     pub needed: u32,

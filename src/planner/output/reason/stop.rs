@@ -40,9 +40,11 @@ pub enum StopReason {
     /// The difference between the scores has not reached a threshold for enough consecutive rounds.
     #[error("too few hits in a row: {low} over the low threshold, {high} over the high one")]
     TooFewHits {
-        /// Consecutive rounds over the low threshold.
+        /// For how many consecutive rounds the difference has reached the low threshold, and how
+        /// many are needed.
         low: Hits,
-        /// Consecutive rounds over the high threshold.
+        /// For how many consecutive rounds the difference has reached the high threshold, and how
+        /// many are needed.
         high: Hits,
     },
     /// The broker or its partner reports invalid traffic, so the amount to move is unknown.

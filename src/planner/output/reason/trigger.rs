@@ -4,7 +4,8 @@ use super::Measure;
 use crate::ids::{BrokerId, Namespace};
 use crate::planner::transfer::Uneven;
 
-/// Why a broker should shed bundles, for strategies that do not compare pairs.
+/// Why a broker should shed bundles, other than a difference from the broker that it is paired
+/// with.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Trigger {

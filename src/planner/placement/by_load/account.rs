@@ -31,8 +31,8 @@ pub(in crate::planner) struct Account {
     /// Whether the broker's usage comes from a valid report.
     pub(in crate::planner) is_reported: bool,
     pub(super) bundles: usize,
-    /// The number of idle bundles. It includes those of unknown load, or a broker would seem empty
-    /// until it has reported.
+    /// The number of the broker's idle bundles. Bundles of unknown load are included, because the
+    /// broker would otherwise seem empty until it has reported them.
     pub(super) idle: usize,
     pub(super) unknown: usize,
     /// The number of bundles of each namespace. Namespaces without bundles have no entry.
@@ -47,7 +47,8 @@ struct Gauge {
     reported: f64,
     /// The part of the usage that does not count when brokers are compared.
     discount: f64,
-    /// What traffic costs on this broker, relative to the median broker.
+    /// The usage that a given amount of traffic causes on this broker, as a multiple of the usage
+    /// that it causes on the median broker.
     cost: f64,
     /// The points that one unit of usage adds to the score.
     slope: f64,
@@ -56,7 +57,8 @@ struct Gauge {
     has_limit: bool,
 }
 
-/// How far a broker's reported usage of a resource shows the cost of its bundles.
+/// A broker's stage between being empty and having served its bundles for a whole measurement. The
+/// stage decides how to interpret the usage that the broker's bundles do not explain.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Phase {
     /// The broker is new and nearly empty, and no bundles have been moved to it. The usage that its
@@ -153,7 +155,8 @@ impl Account {
         self.namespaces.get(namespace).copied().unwrap_or(0)
     }
 
-    /// Forgets the last report.
+    /// Resets the account to `unreported`, to discard the broker's last report. Keeps its
+    /// background usage, and its numbers of bundles in total and by namespace.
     pub(super) fn reset(&mut self, unreported: &Self) {
         *self = Self {
             background: std::mem::take(&mut self.background),

@@ -16,7 +16,8 @@ const UNKNOWN_UTILISATION_MAX: f64 = 0.5;
 /// The relative difference up to which two values are equal. Rounding errors must not break a tie.
 const TIE: f64 = 1e-9;
 
-/// One bundle that needs a broker.
+/// The state of choosing a broker for one bundle: the bundle, its expected load, and the ledger of
+/// all brokers.
 pub(super) struct Choice<'a> {
     ledger: &'a Ledger,
     bundle: &'a BundleId,
@@ -80,8 +81,9 @@ impl<'a> Choice<'a> {
         Some(best.broker)
     }
 
-    /// Returns the candidate that takes the place of the bundle's broker. Returns `None` if that
-    /// broker can keep the bundle, or if its [cohort](super::cohorts) must be divided.
+    /// Returns the *successor* of the broker that reported the bundle: the candidate that takes
+    /// over all that broker's bundles. Returns `None` if that broker can keep the bundle, or if its
+    /// [cohort](super::cohorts) must be divided.
     fn successor<'p>(
         &self,
         all: &[Candidate<'a>],
@@ -202,10 +204,12 @@ impl Candidate<'_> {
     }
 }
 
-/// Whether a load is less than a tenth above the lowest one.
+/// Whether `load` exceeds `lowest` by less than a tenth, so that two brokers count as about equally
+/// loaded.
 ///
-/// Among hundreds of bundles, a few percent are worth all bundles of a new tenant. Their load is only
-/// a guess, so spreading them matters more than closing such a gap.
+/// On a broker with hundreds of bundles, a few percent of its load can equal all bundles of a new
+/// tenant. The load of those bundles is only a guess, so spreading them matters more than closing
+/// such a gap.
 fn is_about_as_empty(load: f64, lowest: f64) -> bool {
     load <= lowest || (load - lowest) * 10.0 < lowest * (1.0 - TIE)
 }

@@ -44,13 +44,15 @@ use siphasher::sip::SipHasher13;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 
-/// Sizes that differ by less than this share are equal.
+/// Two brokers count as equally large if their capacities differ by less than this fraction.
 const SIZE_TOLERANCE: f64 = 0.01;
 
-/// A cohort with this many times the load of another broker was not balanced against that broker.
+/// The ratio of load at which a cohort (the bundles in one broker's report) counts as far heavier
+/// than another broker, and so cannot have been balanced against that broker.
 const OUTLIER_RATIO: f64 = 2.0;
 
-/// The cohorts of the last reports.
+/// The cohorts in the latest load reports. A cohort consists of the bundles in one broker's report,
+/// which placement keeps together when that broker leaves.
 #[derive(Debug, Default)]
 pub(super) struct Cohorts {
     /// The cohorts, in the order of their rows of [`Amounts`].
@@ -174,16 +176,17 @@ impl Cohort {
             && account.own_points() - part.points < EMPTY_SHARE * self.points
     }
 
-    /// A rendezvous hash, which orders equally good successors.
+    /// Returns a rendezvous hash of the cohort's broker and `broker`, which breaks ties between
+    /// equally good successors.
     pub(super) fn affinity(&self, broker: &BrokerId) -> u64 {
         let mut hasher = SipHasher13::new();
         (self.broker.as_str(), broker.as_str()).hash(&mut hasher);
         hasher.finish()
     }
 
-    /// Returns whether the cohort has nearly all bundles of its broker. Unreported bundles count as
-    /// average ones, so if they are in fact idle, they would make a second new broker seem as full
-    /// as the successor.
+    /// Returns whether the cohort includes nearly all the bundles that `account` counts for its
+    /// broker. The condition matters because unreported bundles count as average ones. If they are
+    /// in fact idle, they would make a second new broker seem as full as the successor.
     fn is_whole(&self, account: &Account) -> bool {
         let omitted = account.bundles.saturating_sub(self.rows.len());
         (omitted as f64) < EMPTY_SHARE * self.rows.len() as f64

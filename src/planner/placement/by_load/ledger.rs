@@ -33,15 +33,17 @@ pub(in crate::planner) struct Ledger {
     cohorts: Cohorts,
     /// The names of the dimensions.
     dimensions: Vec<String>,
-    /// Whether the reports give no bundle a load, so that unknown ones count as idle.
+    /// Whether bundles are measured by their traffic, but no broker reports any. Bundles of unknown
+    /// load then count as idle.
     lacks_traffic: bool,
     /// Whether most bundles of known load are idle.
     pub(super) is_mostly_idle: bool,
     /// Whether the locations of bundles come from the table, which is more current than any report.
     pub(super) follows_table: bool,
-    /// The brokers that are past their startup. `None` stands for all.
+    /// The brokers that are past their startup, or `None` if all brokers are assumed to be.
     pub(super) established: Option<BTreeSet<BrokerId>>,
-    /// The bundle of a dead broker that is being placed, until it is counted for a broker again.
+    /// The bundle that is being placed because its owner has died. It is cleared once the bundle is
+    /// counted for a broker again.
     pub(super) takeover: Option<BundleId>,
 }
 
@@ -72,7 +74,8 @@ struct Accounts {
 #[derive(Debug, Default)]
 struct Loads {
     amounts: Amounts,
-    /// The amounts of the average bundle.
+    /// The load of the average bundle in each dimension, which is assumed for bundles of unknown
+    /// load.
     average: Vec<f64>,
 }
 
@@ -146,13 +149,15 @@ impl Ledger {
         new.len() > old.len()
     }
 
-    /// Returns the amounts of a bundle; those of the average one if no report has listed it.
+    /// Returns a bundle's reported load in each dimension, or the load of the average bundle if no
+    /// report has listed it.
     pub(in crate::planner) fn reported(&self, bundle: &BundleId) -> &[f64] {
         self.loads
             .reported(self.bundles.get(bundle).unwrap_or(&UNKNOWN))
     }
 
-    /// Counts a bundle for another broker, or for none. Returns its previous broker.
+    /// Records that `bundle` is now on `broker`, or on no broker if that is `None`, and moves its
+    /// load between their accounts. Returns the bundle's previous broker.
     pub(in crate::planner) fn locate(
         &mut self,
         bundle: &BundleId,
@@ -192,7 +197,8 @@ impl Ledger {
         }
     }
 
-    /// Moves the reported load of a bundle between two accounts, wherever the bundle is.
+    /// Moves a bundle's reported load from the account of `from` to that of `to`, without checking
+    /// or changing the bundle's recorded broker.
     pub(in crate::planner) fn shift(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) {
         let entry = self.bundles.get(bundle).unwrap_or(&UNKNOWN);
         let amounts = self.loads.reported(entry);
@@ -280,7 +286,8 @@ impl Ledger {
         self.is_mostly_idle = count(Activity::Light) > count(Activity::Busy);
     }
 
-    /// Starts each account with the usage in its report.
+    /// Resets each broker's account to the usage in its report, and recomputes the load of the
+    /// average bundle.
     fn read_brokers(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
         let accounts = &mut self.accounts;
         accounts.unreported = Account::unreported(dimensions);
@@ -432,8 +439,8 @@ impl Loads {
         self.amounts.row(entry.row).unwrap_or(&self.average)
     }
 
-    /// Returns the amounts that placement assumes for a bundle. A bundle that is listed without its
-    /// load counts as an average one.
+    /// Returns the load in each dimension that placement assumes for a bundle. A bundle that is
+    /// listed without its load counts as an average one.
     fn expected(&self, entry: &Entry) -> &[f64] {
         let amounts = self.reported(entry);
         if entry.activity != Activity::Unknown || amounts.iter().any(|amount| *amount > 0.0) {

@@ -23,7 +23,8 @@ pub(super) struct HitCounter {
 }
 
 impl HitCounts {
-    /// Counts a round in which a pair is over the low threshold.
+    /// Counts a round in which a pair's difference has reached the low threshold. The high count
+    /// also rises if the difference has reached the high threshold, and is reset otherwise.
     fn hit(&mut self, pair: &Pair<'_>, config: &Config) {
         let is_low = pair.difference() < pair.high_threshold(config);
         self.low = self.low.saturating_add(1);

@@ -124,7 +124,8 @@ impl AvgShedder {
         LastingLoad::observe(&mut self.estimator, load, self.config.weights, context)
     }
 
-    /// Plans one round without remembering its moves.
+    /// Plans one round in safe mode. Does not remember the planned moves until the reports show
+    /// them, which is left to `await_reports`.
     pub(in crate::planner) fn decide_safely(
         &mut self,
         lasting: &LastingLoad<'_>,

@@ -241,7 +241,7 @@ impl<'a> Round<'a> {
 
     /// After a pair's moves, makes the broker that is further from the target score `level`
     /// available for another pair, unless both are close enough. That broker keeps its rank, so
-    /// that none both sheds and receives.
+    /// that no broker both sheds and receives.
     fn free_again(&mut self, mut pair: Pair<'a>, index: usize, level: f64) {
         pair.hot.partners += 1;
         pair.cold.partners += 1;

@@ -38,7 +38,8 @@ struct Job<'a> {
     is_weighted: bool,
 }
 
-/// Two workers, of which the first has `gap` more weight.
+/// The source and the destination of a possible move of a partition. The source's weight exceeds
+/// the destination's by `gap`.
 #[derive(Clone, Copy)]
 struct Pair<'a> {
     from: &'a BrokerId,
@@ -46,7 +47,8 @@ struct Pair<'a> {
     gap: i64,
 }
 
-/// The state of a plan that all jobs share.
+/// The state that is shared while the partitions of all jobs are spread: the constraint checks, and
+/// each worker's total weight over all jobs.
 struct Spread<'a, 'b> {
     legality: &'b mut Legality<'a>,
     totals: Weights<'a>,

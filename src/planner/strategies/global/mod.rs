@@ -146,7 +146,8 @@ impl Shedder for GlobalPlanner {
 }
 
 impl GlobalPlanner {
-    /// Replaces the moves of the avg strategy by better ones.
+    /// Searches the whole cluster for moves that are at least as good as those of the `avg`
+    /// strategy in `plan`, and puts them in their place.
     fn search(&self, lasting: &LastingLoad<'_>, constraints: &Constraints, plan: &mut Plan) {
         let load = lasting.load();
         let given = std::mem::take(&mut plan.moves);

@@ -52,7 +52,8 @@ impl<'a> SearchState<'a> {
         }
     }
 
-    /// Makes the given moves, as far as they are improvements.
+    /// Applies the `given` moves to the search state, up to the move limit. Skips each move that is
+    /// not allowed or is no improvement.
     fn follow(&mut self, given: &[Move]) {
         let index_of: BTreeMap<_, _> = self
             .brokers

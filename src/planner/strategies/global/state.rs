@@ -22,7 +22,8 @@ pub(super) struct SearchBroker<'a> {
     capacity: f64,
 }
 
-/// A move of one bundle, by the index of its source, of the bundle there, and of its destination.
+/// A move of one bundle in the search. `from` and `to` are indexes of brokers, and `item` is the
+/// bundle's index among the source's movable bundles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SearchMove {
     pub(super) from: usize,
@@ -258,8 +259,8 @@ impl<'a> SearchState<'a> {
         }
     }
 
-    /// Estimates the final result if one of the moves were left out, or replaced by another one of
-    /// the same source.
+    /// Estimates the outcome of the plan if the move at `index` were replaced by `instead`, which
+    /// has the same source, or were left out if `instead` is `None`.
     pub(super) fn estimate(&self, index: usize, instead: Option<SearchMove>) -> Option<Outcome> {
         let candidate = self.made.get(index)?.candidate;
         let item = self.item(candidate)?;

@@ -65,7 +65,8 @@ impl Round<'_> {
         self.model.plan
     }
 
-    /// Returns why a broker sheds no more; `None` if the reasons of its bundles explain it.
+    /// Returns why the broker at `node` sheds no further bundle. Returns `None` if the cause lies
+    /// with its individual bundles, which `obstacle` then summarizes.
     fn stop_reason(&self, node: usize) -> Option<StopReason> {
         let points = self.score(node);
         let level = self.targets.level;
@@ -110,7 +111,8 @@ impl Round<'_> {
         kept.collect()
     }
 
-    /// Sums up why the bundles of a hot broker stay.
+    /// Returns the stop reason of a hot broker that summarizes `kept`, the reasons why its
+    /// individual bundles stay.
     fn obstacle(&self, node: usize, kept: &[(BundleId, KeepReason)]) -> StopReason {
         let points = self.score(node);
         let level = self.targets.level;

@@ -14,7 +14,8 @@ type Filter<'a> = fn(&Layout<'a>, &Node<'a>) -> bool;
 const PREFERRED_TRIED: usize = 4;
 
 impl<'a> Round<'a> {
-    /// Makes the moves that the rules require, the strictest rule first.
+    /// Plans the moves that placement rules and failover headroom call for, in order of precedence:
+    /// `require` and `spread`, then headroom, then `prefer`.
     pub(super) fn repair(&mut self) {
         let namespaces = self.config.places.keys();
         for namespace in namespaces.clone() {
@@ -58,8 +59,8 @@ impl<'a> Round<'a> {
         self.model.steps.len() > before
     }
 
-    /// Returns the nodes of the domains that have at least two bundles fewer than that of `from`,
-    /// the sparsest domain first.
+    /// Returns the indexes of the brokers whose domain, such as their zone, has at least two fewer
+    /// bundles of `namespace` than the domain of `from`. The sparsest domain comes first.
     fn sparser(&mut self, namespace: &Namespace, from: usize) -> Vec<usize> {
         let mut nodes = self.nodes(namespace, Layout::admits, usize::MAX);
         let count = |node| self.layouts.get(namespace)?.count(self.model.node(node));
@@ -132,7 +133,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Sheds from a node until it is below a ceiling, the lightest bundles first.
+    /// Moves bundles from the broker `from` to the brokers in `others`, the lightest bundles first,
+    /// until its score is at most `ceiling`.
     fn shed_to_ceiling(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
         for &item in self.model.movable(from).iter() {
             if self.score(from) <= ceiling || self.is_exhausted() {
@@ -167,8 +169,9 @@ impl<'a> Round<'a> {
             .collect()
     }
 
-    /// Returns the movable bundles of a namespace on the nodes that pass a filter. The nodes take
-    /// turns, so that none is emptied.
+    /// Returns the movable bundles of a namespace on the brokers that pass `filter`, each with its
+    /// broker's index. The list alternates between the brokers, so that moving bundles in this
+    /// order does not empty one broker first.
     fn items_on(&self, namespace: &Namespace, filter: Filter<'a>) -> Vec<(usize, Item<'a>)> {
         let items = self
             .layouts

@@ -67,7 +67,8 @@ impl<'a> Round<'a> {
         self.model.node(node).score()
     }
 
-    /// Whether the plan is full, or the search has used its steps.
+    /// Whether the round can plan no further move, because the plan has reached its move limit or
+    /// the search has used up its budget of checks.
     pub(super) const fn is_exhausted(&self) -> bool {
         self.model.is_full() || self.checks_left == 0
     }

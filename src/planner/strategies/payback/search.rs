@@ -13,7 +13,8 @@ const CHECKS_OF_MOVE_MAX: u64 = 20_000;
 /// machines.
 const DESTINATIONS_TRIED: usize = 12;
 
-/// How many of the coldest brokers are tried as the host of a big bundle.
+/// How many of the coldest brokers are tried as the destination of a big bundle, for which they
+/// shed smaller ones in exchange.
 const HOSTS_TRIED: usize = 8;
 
 /// The smallest bundle size that a move aims at, in points, unless the two brokers differ too
@@ -145,7 +146,8 @@ impl<'a> Round<'a> {
         best
     }
 
-    /// Returns the points of a node per unit of load. A larger machine has fewer.
+    /// Returns how many points one unit of load in `dimension` adds to a broker's score. The value
+    /// is lower for a larger machine.
     fn slope(&self, node: usize, dimension: usize) -> f64 {
         let gauge = self.model.node(node).gauges.get(dimension);
         gauge.map_or(1.0, |gauge| gauge.slope)
@@ -164,9 +166,9 @@ impl<'a> Round<'a> {
             .min((hot - cold) / (1.0 + ratio))
     }
 
-    /// Moves a bundle that is too big for every other broker to one that sheds smaller ones in
-    /// exchange. Keeps these moves, and returns `true`, only if all their brokers end clearly below
-    /// where the source was.
+    /// Moves a bundle that is too big for every other broker to a broker that sheds smaller bundles
+    /// in exchange. Keeps these moves, and returns `true`, only if every broker involved ends
+    /// clearly below the source's original score.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
         let hot = self.score(from);
         let margin = self.config.trigger_points / 2.0;

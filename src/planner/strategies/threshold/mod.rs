@@ -198,7 +198,8 @@ impl ThresholdShedder {
         self.shed(draft, top, amount);
     }
 
-    /// Sheds this many bytes per second, if that is worth a move.
+    /// Sheds `amount` bytes per second from a broker. If that is below `throughput_min`, records a
+    /// stop reason instead.
     fn shed<'a>(&self, draft: &mut Draft<'a>, broker: (&'a BrokerId, &'a BrokerLoad), amount: f64) {
         let minimum = self.config.throughput_min;
         if amount < minimum {

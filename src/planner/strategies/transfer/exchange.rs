@@ -20,7 +20,7 @@ pub(super) struct Exchange<'a, 'c> {
     top_bytes: f64,
     /// Bytes per second of the receiver.
     bottom_bytes: f64,
-    /// How much should move, in bytes per second.
+    /// The net traffic that should move from the source to the receiver, in bytes per second.
     target: f64,
     moved: f64,
     returned: f64,

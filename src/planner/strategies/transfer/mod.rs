@@ -131,7 +131,8 @@ impl TransferShedder {
         }
     }
 
-    /// Counts a round, and returns whether the cluster was uneven for long enough.
+    /// Updates the count of consecutive rounds in which the cluster was uneven, and returns whether
+    /// it exceeds `rounds_exceeded`, so that bundles may move.
     fn count(&mut self, uneven: Option<Uneven>) -> bool {
         self.hits = match uneven {
             Some(_) => self.hits.saturating_add(1),

@@ -62,13 +62,14 @@ impl<'a> Ranking<'a> {
         self.served < config.brokers_max && self.bottom + 1 < self.top
     }
 
-    /// Returns the most loaded broker that was not taken yet.
+    /// Returns the most loaded broker that has not had its turn to shed yet.
     fn peek_top(&self) -> Option<ReportedBroker<'a>> {
         let index = self.top.checked_sub(1)?;
         self.brokers.get(index).copied()
     }
 
-    /// Takes the most loaded broker.
+    /// Returns the most loaded broker that has not had its turn to shed yet, and marks it as having
+    /// had its turn.
     pub(super) fn take_top(&mut self) -> Option<ReportedBroker<'a>> {
         let top = self.peek_top()?;
         self.top -= 1;
@@ -95,7 +96,9 @@ impl<'a> Ranking<'a> {
         }
     }
 
-    /// Records that load moves from one broker to the least loaded one. The average stays the same.
+    /// Updates the standard deviation after `load` has moved from a broker with the load `from` to
+    /// the least loaded one, whose load was `to`. The average stays the same, and the next least
+    /// loaded broker becomes the receiver.
     pub(super) fn moved(&mut self, from: f64, to: f64, load: f64) {
         let from_after = (from - load).max(0.0);
         let to_after = to + load;

@@ -62,8 +62,9 @@ impl UniformShedder {
         }
     }
 
-    /// Returns the measure by which the busiest and the idlest broker differ too much, messages
-    /// first.
+    /// Returns `messages` if the busiest and the idlest broker differ too much by messages, or else
+    /// `bytes` if they differ too much by bytes. Returns `None` if the cluster is even by both
+    /// measures.
     fn uneven<'a>(&self, messages: Extremes<'a>, bytes: Extremes<'a>) -> Option<Extremes<'a>> {
         let Config {
             messages_percent,

@@ -50,7 +50,8 @@ impl SimulatedCluster {
         self.deliver(id, ask);
     }
 
-    /// Submits a command that is not a [`Request`].
+    /// Submits an `Ask`, such as a merge, to a broker. These are the commands that a [`Request`]
+    /// cannot express.
     pub(in crate::sim) fn submit_ask(&mut self, broker: &BrokerId, ticket: Ticket, request: Ask) {
         let Some(id) = self.world.running(broker) else {
             return self.finish_request(ticket, Outcome::Lost);

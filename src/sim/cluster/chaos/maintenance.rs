@@ -177,7 +177,7 @@ impl<'a> Maintenance<'a> {
             && processes.all(|node| !node.clock_has_jumped)
     }
 
-    /// Closes or kills a broker, and starts it again.
+    /// Closes or kills a broker, and schedules its restart after a random delay.
     fn restart_later(&mut self, broker: &BrokerId) {
         if self.cluster.world.rng.per_mille(700) {
             self.cluster

@@ -324,8 +324,8 @@ const fn span(min: Duration, max: Duration) -> Span {
     Span { min, max }
 }
 
-/// Draws the kinds of fault for a run: about half of them, all of them, or a single kind and any
-/// that accompanies it.
+/// Draws the kinds of fault for a run: about half of all kinds, all of them, or a single one. Some
+/// kinds are not drawn themselves, but are added together with a related kind.
 fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
     // The faults of health checks come with those of hooks, outages of the engine with those of the
     // log, and a slow registry with an unreachable one. Drawing them separately would give every

@@ -66,7 +66,8 @@ impl Checkers {
         }
     }
 
-    /// Checks the availability of all bundles, if that is due.
+    /// Checks that no wanted bundle has been unserved for too long, if the periodic check of
+    /// availability is due.
     fn sweep_service(&mut self, world: &World, faults: &ActiveFaults) {
         let now = world.now();
 

@@ -114,8 +114,8 @@ impl Registers {
         }
     }
 
-    /// Reads a bundle for a new owner; earlier owners are refused from then on. Returns `None` if
-    /// this owner has already been replaced.
+    /// Loads a bundle's registers for a new owner, and fences off earlier owners. Returns `None` if
+    /// a later owner has already fenced off the new one.
     fn load(
         &mut self,
         access: &Access,

@@ -26,7 +26,7 @@ pub(in crate::sim) struct ActiveFaults {
     permanent: PermanentFaults,
 }
 
-/// A fault that was drawn, and is about to be applied.
+/// A randomly chosen fault that is about to be injected: its kind, its broker and its duration.
 pub(super) struct DrawnFault {
     pub(super) kind: FaultKind,
     pub(super) broker: BrokerId,

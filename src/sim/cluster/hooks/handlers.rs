@@ -41,7 +41,7 @@ pub(in crate::sim) type Configure = Box<dyn FnMut(&Config) -> Dispatch + Send>;
 /// Identifies one hook call of one process.
 type Run = (NodeId, HookId);
 
-/// How a hook of a process ended.
+/// The result of a hook call, with the IDs of its process and of the call.
 type Ended = (NodeId, HookId, HookEnd);
 
 /// The user-supplied handler of each live process, and its hook calls that have not completed.
@@ -178,7 +178,8 @@ impl fmt::Debug for Handlers {
     }
 }
 
-/// Forwards a hook's progress and result, unless the cluster was dropped.
+/// Forwards the progress reports and the result of one hook call to the simulated cluster. They are
+/// discarded if the cluster has been dropped.
 struct Report {
     run: Run,
     sender: Sender<Ended>,

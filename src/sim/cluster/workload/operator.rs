@@ -26,7 +26,7 @@ impl<'a> Operator<'a> {
         Self { cluster }
     }
 
-    /// Sends the operator's next command, and schedules the one after it.
+    /// Sends a random command of the simulated operator, and schedules the next command.
     pub(in crate::sim) fn operate(&mut self) {
         let Some(workload) = self.cluster.workload.clone() else {
             return;
@@ -116,7 +116,8 @@ impl<'a> Operator<'a> {
             .schedule(back, Event::Start(broker));
     }
 
-    /// Upgrades the next broker, and schedules the one after it.
+    /// Restarts a random broker of the older version with the new release, and schedules the next
+    /// upgrade.
     pub(in crate::sim) fn upgrade_next(&mut self) {
         let cluster = &mut *self.cluster;
         let Some(every) = cluster.world.upgrade.every else {
