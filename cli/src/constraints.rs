@@ -14,7 +14,8 @@ use std::path::Path;
 /// names have dots.
 const EXPRESSION: [char; 9] = ['[', ']', '(', ')', '|', '+', '?', '^', '$'];
 
-/// The names that a cluster has.
+/// The names of a cluster's brokers, namespaces and bundles, against which constraints are expanded
+/// and checked.
 #[derive(Debug, Default)]
 pub(crate) struct Names {
     brokers: BTreeSet<BrokerId>,
@@ -44,7 +45,7 @@ pub(crate) fn read_constraints(path: &Path) -> Result<Constraints, Error> {
     })
 }
 
-/// The name without its port.
+/// Returns a broker's name without its port.
 pub(crate) fn host(broker: &BrokerId) -> &str {
     let name = broker.as_str();
     name.rsplit_once(':').map_or(name, |(host, _)| host)
@@ -87,7 +88,8 @@ impl Names {
         }
     }
 
-    /// Expands a broker name or pattern.
+    /// Returns the brokers whose name or host matches the pattern `name`. Returns just `name` if it
+    /// is a plain name, or if nothing matches.
     fn brokers_like(&self, name: &BrokerId) -> Vec<BrokerId> {
         let fits = |pattern: &Regex, broker: &BrokerId| {
             pattern.is_match(broker.as_str()) || pattern.is_match(host(broker))
@@ -188,7 +190,8 @@ impl Names {
     }
 }
 
-/// The names that match a pattern; the pattern itself if none does.
+/// Returns the names in `all` that match `text` as a pattern. Returns just `name` if it is in
+/// `all`, is not a pattern, or matches nothing.
 fn matching_names<T: Clone + Ord>(
     name: &T,
     text: &str,

@@ -66,7 +66,8 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Adds context to the decoder's errors, such as "unexpected end of file".
+/// A gzip decoder whose errors say that the input cannot be unpacked. The bare errors, such as
+/// "unexpected end of file", do not say that.
 struct Gzip<R>(MultiGzDecoder<R>);
 
 impl<R: Read> Read for Gzip<R> {

@@ -90,7 +90,8 @@ impl Printout {
         self.open.is_some()
     }
 
-    /// Whether this line ends a message over several lines, which [`end`](Self::end) returns.
+    /// Returns whether `line` ends the current multi-line message, which [`end`](Self::end) then
+    /// returns.
     pub(crate) fn ends_at(&self, line: &str) -> bool {
         let line = plain(line);
         let text = line.trim();
@@ -196,7 +197,8 @@ fn begins_dump(text: &str) -> bool {
     text.starts_with("Message ID: ") || text.starts_with("Batch Message ID: ")
 }
 
-/// Whether a line is one of a tool's log, which begins with the time.
+/// Returns whether a line belongs to a Pulsar tool's own log, which is recognised by the date at
+/// its start.
 pub(crate) fn is_log(text: &str) -> bool {
     let digits = |range, count: usize| {
         let part: Option<&str> = text.get(range);

@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A time of day in the past, as a user types it.
+/// A point in time in the past, parsed from a time or a duration that the user has typed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment(pub(crate) UnixTime);
 

@@ -21,7 +21,7 @@ pub(crate) struct Printer<'a> {
     pub(crate) err: &'a mut dyn Write,
 }
 
-/// A JSON object with its version in front.
+/// A command's output with the `schema` version added as the first key of its JSON object.
 #[derive(Serialize)]
 struct Versioned<'a, T> {
     schema: u32,

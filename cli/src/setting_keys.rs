@@ -4,7 +4,7 @@ use deedbook::planner::{Mode, Strategy, split};
 use serde::Serialize;
 use serde_json::Value;
 
-/// The reason for an unknown key.
+/// The reason that an error message gives for an unknown setting key.
 pub(crate) const NO_SUCH_SETTING: &str = "there is no such setting";
 
 /// Returns a suffix for an error message that lists the setting keys of `strategy`. The suffix is

@@ -162,7 +162,7 @@ fn run_one(
     Ok((run, End::Whole))
 }
 
-/// A progress bar over this many rounds, or other units of work.
+/// Creates a progress bar for a total of `rounds` rounds, or of other units of work.
 pub(crate) fn progress(rounds: u64) -> ProgressBar {
     crate::progress::progress("{percent} % {wide_bar} {eta} left", rounds)
 }

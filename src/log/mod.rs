@@ -115,7 +115,8 @@ pub enum Guard {
 }
 
 impl Guard {
-    /// Whether the condition is met.
+    /// Returns whether the guard's condition is met, given the live sessions and the leader in
+    /// `members`.
     pub(crate) fn holds(self, members: &Members) -> bool {
         match self {
             Self::None => true,

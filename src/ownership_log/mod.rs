@@ -33,7 +33,8 @@ use writer::Writer;
 /// The outcome of a transition: the rows that it changed, or why it was rejected.
 pub type Verdict = Result<Vec<RowChange>, Rejection>;
 
-/// Like a [`Verdict`], but a rejection also names the brokers that hold or expect the bundle.
+/// The outcome of a step: the rows that it changed, or why it was rejected. Unlike in a
+/// [`Verdict`], a rejection also names the brokers that hold or expect the bundle.
 pub type StepVerdict = Result<Vec<RowChange>, InvalidStep>;
 
 /// An append-only log of [`ServiceUnitState`](crate::ServiceUnitState) transitions, in a directory

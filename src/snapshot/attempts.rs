@@ -104,7 +104,8 @@ const KINDS: &[FailureKind] = &[
 
 const ORDERS: &[StopOrder] = &[StopOrder::Unload, StopOrder::Suspend];
 
-/// Lists the attempts in their stored order.
+/// Flattens a table's retry state into a list of items, in the order in which a snapshot stores
+/// them.
 pub(super) fn to_items(attempts: &Attempts) -> Vec<Item> {
     let mut items = Vec::new();
     for (bundle, record) in &attempts.bundles {

@@ -32,8 +32,8 @@ pub(super) const MAGIC: [u8; 8] = *b"deedsnap";
 /// The maximum size of a stored number, in bytes: a tag and eight bytes.
 pub(super) const NUMBER_BYTES_MAX: usize = 9;
 
-/// The chain value of a block: the CRC-32 of the chain value before it and of the other bytes of
-/// the block.
+/// Computes the checksum that chains a snapshot block to its predecessor: the CRC-32 of the
+/// previous block's checksum, followed by `rest`, which is the block without its own checksum.
 pub(super) fn chain_checksum(previous: u32, rest: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&previous.to_le_bytes());

@@ -253,7 +253,8 @@ impl BlockReader {
         Ok(())
     }
 
-    /// Adds the items of a block to a map that holds the earlier ones.
+    /// Decodes the items of a block with `load`, and adds them to `map`, which holds the items of
+    /// earlier blocks. Fails if the list is empty, or if the keys do not strictly increase.
     fn extend<S, K: Ord, V>(
         &self,
         map: &mut BTreeMap<K, V>,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 const HORIZON: Position = Position::new(1_000);
 
-/// Blocks in memory, to write and to read.
+/// A snapshot's blocks in memory, which serve as both a snapshot sink and a snapshot source.
 #[derive(Clone, Debug, Default)]
 struct MemoryBlocks(Arc<Mutex<VecDeque<Vec<u8>>>>);
 
@@ -55,8 +55,8 @@ fn holder(broker: &str, session: u64) -> Holder {
     Holder::new(BrokerId::new(broker).unwrap(), SessionToken::new(session))
 }
 
-/// Every kind of record, in two namespaces; one broker that has written entries, and one that is
-/// only named.
+/// Returns the metadata and rows of a table that has every kind of record, in two namespaces. It
+/// includes brokers that have written entries, and one that only a record names.
 fn example_table() -> (Facts, Vec<(BundleId, Row)>) {
     let mut facts = Facts {
         epoch: Epoch::new(7),
@@ -229,7 +229,8 @@ fn newer_version_is_distinguished_from_foreign_data() {
     assert_eq!(read(&[Vec::new()]), Err(Error::NotASnapshot));
 }
 
-/// The chain values match, but the content is not what a writer writes.
+/// A reader rejects misordered rows and a wrong row count, even though the checksums of all blocks
+/// match.
 #[test]
 fn unordered_rows_and_wrong_counts_are_rejected() {
     let (facts, mut rows) = example_table();

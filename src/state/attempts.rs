@@ -66,7 +66,8 @@ pub(crate) enum AttemptState {
     Unproven,
     /// The attempt has failed, and the failure has already been counted.
     Failed,
-    /// The broker gives the bundle up through no fault of its own.
+    /// The broker gives up the assignment through no fault of its own, so the attempt does not
+    /// count as a failure.
     Excused,
 }
 

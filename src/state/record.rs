@@ -121,7 +121,8 @@ impl<Broker> Record<Broker> {
         }
     }
 
-    /// The next owner, if one was chosen.
+    /// Returns the broker that is to own the bundle next, or `None` if the record names no
+    /// destination.
     #[must_use]
     pub const fn destination(&self) -> Option<&Broker> {
         match self {

@@ -204,7 +204,7 @@ const fn violation(term: Term) -> &'static str {
     }
 }
 
-/// Lists bundles in a sentence.
+/// Joins the names of `bundles` with commas, for a rejection's message.
 fn list(bundles: &[BundleId]) -> String {
     let names: Vec<String> = bundles.iter().map(ToString::to_string).collect();
     names.join(", ")

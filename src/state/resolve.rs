@@ -213,8 +213,9 @@ pub(crate) fn resolve_changes(
     Ok(None)
 }
 
-/// Returns the new row. An offer is written as `Assigning`, but the owner continues to serve the
-/// bundle, so only the row's version changes.
+/// Returns the row to store for a change that the rules for offers have accepted. An offer is
+/// written as `Assigning`, but the owner continues to serve the bundle, so the result is `current`
+/// with the version of `after`. For any other change, the result is `after`.
 fn keep_row_if_offer(current: &Row, after: Row) -> Row {
     match after.record {
         Record::Assigning { .. } => Row {

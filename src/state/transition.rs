@@ -25,7 +25,8 @@ pub fn resolve_change(
     resolve_by(table, current, change, context)
 }
 
-/// Whether a change is one of [`OFFERS`].
+/// Returns whether changing `current` to `next` is one of the transitions in [`OFFERS`]: making an
+/// offer, withdrawing one, or aborting a split.
 pub(super) fn is_offer_change(current: &Row, next: &Record<impl Borrow<BrokerId>>) -> bool {
     match (current.record.state(), next.state()) {
         // If the holder stays, this withdraws an offer. Otherwise it is the ordinary transition by
@@ -75,7 +76,8 @@ pub(crate) fn change_row(
     Ok(())
 }
 
-/// Returns the rule that allows a change.
+/// Checks a change's expected version, transition, author and conditions, and returns the rule in
+/// `table` that allows the change.
 #[inline(always)]
 fn validate(
     table: &'static [Rule],
@@ -164,7 +166,7 @@ fn holder(record: &Record<impl Borrow<BrokerId>>) -> Option<Holder<&BrokerId>> {
     record.holder().map(|holder| holder.map(Borrow::borrow))
 }
 
-/// The next owner, if one was chosen.
+/// Returns the broker that is to own the bundle next, or `None` if `record` names no destination.
 pub(super) fn destination(record: &Record<impl Borrow<BrokerId>>) -> Option<&BrokerId> {
     record.destination().map(Borrow::borrow)
 }

@@ -61,7 +61,8 @@ pub(crate) fn cause(path: &Path, kind: ErrorKind) -> io::Error {
     }
 }
 
-/// The slot of an error, and the tag that tells it from others with the same slot.
+/// Returns the slot in `CODES` for an error of this path and kind, and the tag that distinguishes
+/// the error from others that hash to the same slot.
 fn locate(path: &Path, kind: ErrorKind) -> (&'static AtomicU64, u64) {
     let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((path, kind));
     let slot = CODES.get(hash as usize % SLOTS);

@@ -37,7 +37,7 @@ pub(super) struct AttemptFold {
 pub(super) struct Cause<'a> {
     pub(super) position: Position,
     pub(super) author: Holder<&'a BrokerId>,
-    /// The offer that the change ends.
+    /// The offer that the bundle had before the change, if any. The change ends that offer.
     pub(super) old_offer: Option<&'a Offer>,
     pub(super) makes_offer: bool,
 }
@@ -52,8 +52,9 @@ struct Attempt<'a> {
 }
 
 impl AttemptFold {
-    /// Returns `true` if changing `row` to `next` cannot affect the retry state. The caller has to
-    /// rule out notices, splits, withdrawn offers and the offer `opening`.
+    /// Returns `true` if changing `row` to `next` cannot affect the retry state. The caller must
+    /// first rule out that the change is a notice, a split, the withdrawal of an offer, or an offer
+    /// to `Destination::Opening`.
     #[inline]
     pub(super) fn ignores(
         &self,

@@ -22,7 +22,9 @@ use crate::log::{Limits, Member, Payload, Replayed, TailItem};
 #[derive(Debug, Default)]
 pub(super) struct Continuity {
     state: State,
-    /// Where the log begins, if that is above position 1 and no snapshot was loaded since.
+    /// The position at which the log begins, if that is above position 1 and no snapshot was loaded
+    /// since. A record that refers to an earlier position proves that the log's first records were
+    /// lost.
     start: Option<Position>,
 }
 
@@ -127,7 +129,9 @@ impl Continuity {
     }
 }
 
-/// The position of the membership record that issued the session or the epoch of this record.
+/// Returns the position of the membership record that issued the session or the epoch that
+/// `payload` names. Returns `None` if the payload names neither, or is an entry without a
+/// timestamp, whose session may be invented.
 fn reference(payload: &Payload) -> Option<Position> {
     let number = match payload {
         // Brokers put a timestamp on their entries. Tests and tools may invent a session.

@@ -15,11 +15,12 @@ const PREFIX: &str = "deedbook-signals:";
 pub enum Destination<'a> {
     /// The bundle is going to this real broker.
     Broker(&'a BrokerId),
-    /// An offer that moves nothing. The owner withdraws it as soon as it serves the bundle, which
-    /// tells other brokers that its hooks have ended.
+    /// The offer is a probe, which moves nothing. The owner withdraws the probe as soon as it
+    /// serves the bundle, which tells other brokers that the owner's hooks have ended.
     Probe,
-    /// A probe that the owner sends itself when it confirms the bundle before `acquire` has ended.
-    /// If it dies before it withdraws the probe, the bundle may be the cause.
+    /// The offer is a probe that the owner sends itself when it confirms the bundle before
+    /// `acquire` has ended. If the owner dies before it withdraws the probe, the bundle may have
+    /// caused the crash.
     Opening,
     /// The bundle must be served, and waits for the leader to choose a broker.
     Unassigned {

@@ -95,7 +95,8 @@ impl Notice {
         Some((notice, broker))
     }
 
-    /// Whether an entry consists of notices, so that its rejection is no conflict.
+    /// Returns whether `entry` consists only of notices, and has at least one. The rules reject
+    /// such an entry by design, so its rejection does not indicate a conflict.
     #[must_use]
     pub fn fills(entry: &Entry) -> bool {
         !entry.changes().is_empty() && entry.changes().iter().all(is_notice)

@@ -246,7 +246,9 @@ impl Rows {
         self.slots.push(bundle, row);
     }
 
-    /// Puts a row into a slot, and lists it in its namespace.
+    /// Stores a row in a vacant or new slot, adds that slot to the key ranges of the bundle's
+    /// namespace, and returns the slot. Returns `None` if the namespace does not exist or no slot
+    /// is available.
     fn place(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
         let namespace_rows = self.namespaces.get_mut(bundle.namespace())?;
         let range = bundle.range();

@@ -6,7 +6,7 @@ use crate::state::{FORGET_SESSIONS, Phase, View};
 use crate::table::{Destination, Table};
 use std::sync::LazyLock;
 
-/// The tenant of all signals.
+/// The reserved tenant of the namespaces that carry signals to the brokers.
 const TENANT: &str = "deedbook-signals";
 
 /// Returns the reserved namespace that signals that balancing is off. While it exists, leaders

@@ -72,7 +72,7 @@ impl BrokerConf {
         Self::parse(path, &read_text(path)?)
     }
 
-    /// Parses the content of a file.
+    /// Parses `text`, the content of the broker configuration file at `path`.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Error> {
         let refuse = |reason| Error::NoBrokerConf {
             path: path.to_owned(),
@@ -208,7 +208,8 @@ impl BrokerConf {
         }
     }
 
-    /// Adds the brokers' excluded namespaces and topic limit.
+    /// Returns `constraints` with the namespaces that this file excludes from shedding, and with
+    /// its limit on topics per broker unless `constraints` already has one.
     pub(crate) fn constrain(&self, mut constraints: Constraints) -> Result<Constraints, Error> {
         for name in self.excluded_namespaces() {
             constraints

@@ -19,7 +19,8 @@ pub(super) struct Parsed {
     pub(super) unread: BTreeSet<String>,
 }
 
-/// Reads all keys with their values.
+/// Parses a broker's configuration in any of the supported formats, and returns all its keys with
+/// their values.
 pub(super) fn parse(text: &str) -> Result<Parsed, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("it is larger than {} MiB", BYTES_MAX >> 20));

@@ -6,7 +6,7 @@ use super::yaml_tree::{Expansion, Id, Tree};
 use crate::json::{DEPTH_MAX, too_deep};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The settings of a file.
+/// The keys and values that were found in a broker's configuration file.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) pairs: Vec<Pair>,
@@ -23,7 +23,7 @@ struct Walk<'a> {
     found: Found,
 }
 
-/// Where a node is in its document.
+/// The context of a node in its YAML document: its depth, and whether it can hold templates.
 #[derive(Clone, Copy)]
 struct Place {
     depth: usize,
@@ -32,7 +32,7 @@ struct Place {
     has_templates: bool,
 }
 
-/// All keys with their values, at any depth.
+/// Parses a YAML text, and returns all its keys with their values, however deeply they are nested.
 ///
 /// # Errors
 ///

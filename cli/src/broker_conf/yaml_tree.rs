@@ -137,7 +137,8 @@ impl Tree {
         }
     }
 
-    /// Follows keys through nested mappings.
+    /// Returns the node that is reached from `id` by following the keys in `path` through nested
+    /// mappings, or `None` if a key is missing.
     pub(super) fn get(&self, id: Id, path: &[&str]) -> Option<Id> {
         path.iter().try_fold(id, |id, name| {
             let entries = self.entries(id);

@@ -68,7 +68,7 @@ pub(super) enum Step {
     ProbeEnded,
 }
 
-/// Decodes a sequence of changes.
+/// Decodes the meaning of row changes, which must be passed to it in log order.
 #[derive(Debug, Default)]
 pub(super) struct StepReader {
     /// The unanswered probes. They are remembered because the end of a probe looks like the end of

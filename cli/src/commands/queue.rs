@@ -19,10 +19,10 @@ use std::time::Duration;
 /// The maximum size of an auto-scaled queue, and the size of a fixed one.
 const SIZE_MAX: usize = 1_000_000;
 
-/// How many messages a second are offered.
+/// The rates at which messages are offered to the consumers, in messages per second.
 const RATES: [u32; 5] = [1, 10, 100, 1_000, 10_000];
 
-/// The name of the runs at a fixed rate.
+/// The name that identifies the runs in which messages are offered at a fixed rate.
 const RATE: &str = "rate";
 
 /// An extra rate for the runs with three partitions, in messages per second. It is the highest rate
@@ -263,7 +263,8 @@ impl Experiment {
     }
 }
 
-/// The published results of a comparable run.
+/// Returns the queue sizes that Apache Pulsar has published for a run with the same rate and number
+/// of partitions, or `None` if there are none.
 fn published(what: &str, setup: &Setup) -> Option<Published> {
     let rate = setup.rate_per_s.filter(|_| what == RATE)?;
     let (_, size, partitions) = PUBLISHED

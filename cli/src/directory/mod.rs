@@ -48,7 +48,8 @@ pub(crate) fn check_writable(directory: &Path) -> Result<(), Error> {
     probe.map(drop).map_err(Error::writing(directory))
 }
 
-/// The path of a directory with an extension added, also for `.`.
+/// Returns the absolute path of `directory` with a dot and `extension` appended. Using the absolute
+/// path makes this work for `.` too.
 fn with_added_extension(directory: &Path, extension: &str) -> PathBuf {
     let named = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let mut name = named.components().as_path().as_os_str().to_owned();

@@ -7,10 +7,12 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The name of the subdirectory. Readers and writers of a log ignore it.
+/// The name of the subdirectory in which a new log is staged. Readers and writers of a log ignore
+/// it.
 pub(super) const NAME: &str = "deedbook-staging";
 
-/// The file that lists the staged files, one on each line, before the first of them moves.
+/// The name of the file that lists the staged files, one on each line. It is written before the
+/// first of them is moved into the target.
 const LIST: &str = "FILES";
 
 /// A log that is being written. Dropping it before [`commit`](Self::commit) removes it.

@@ -151,7 +151,7 @@ pub enum Error {
         /// What is wrong with the file.
         reason: String,
     },
-    /// No report has this broker, bundle or topic.
+    /// No load report has the broker, bundle or topic that was given to `--explain`.
     #[error("no report has {name}; --explain takes the full name of a broker, a bundle or a topic")]
     NothingToExplain {
         /// The name that was given to `--explain`.
@@ -251,7 +251,7 @@ pub enum Error {
     /// A log cannot be copied.
     #[error(transparent)]
     Copy(#[from] CopyError),
-    /// Ownership at this position can no longer be rebuilt.
+    /// Ownership at the requested position can no longer be rebuilt, because the log was trimmed.
     #[error("position {position} was trimmed; ownership is known from position {oldest} on")]
     TrimmedAway {
         /// The requested position.
@@ -267,7 +267,7 @@ pub enum Error {
         /// The first position that is retained.
         first: Position,
     },
-    /// The log ends before this position.
+    /// The log ends before the requested position.
     #[error("there is no position {position} yet; the log ends at position {last}")]
     NotWritten {
         /// The requested position.

@@ -37,7 +37,8 @@ pub struct Shape {
     pub seed: u64,
 }
 
-/// Creates one entry after the other, each based on the table after all entries before it.
+/// A generator of log entries. It creates one entry at a time, based on the table that results from
+/// all earlier entries.
 #[derive(Debug)]
 pub struct History {
     shape: Shape,
@@ -59,7 +60,8 @@ pub struct History {
     rejected: u64,
 }
 
-/// The name of the broker with a number.
+/// Returns the name of the generated broker with this number, such as
+/// `broker-0007.example.net:8080`.
 ///
 /// # Panics
 ///

@@ -6,7 +6,7 @@ pub(crate) use budget::{Bounded, Budget, DEPTH_MAX, too_deep};
 
 use serde_json::error::Category;
 
-/// The greatest number of characters to quote.
+/// The maximum number of characters of the input that an error message quotes.
 const QUOTE_MAX: usize = 40;
 
 /// Describes what is wrong with a text, and in which line. The parser's own message would name
@@ -37,7 +37,8 @@ pub(crate) fn reason(error: &serde_json::Error, text: &str) -> String {
     }
 }
 
-/// The text at which the parser stopped.
+/// Returns an excerpt of `text` from the word at which the JSON parser stopped, for an error
+/// message, or `None` if there is nothing to quote.
 fn unexpected(error: &serde_json::Error, text: &str) -> Option<String> {
     let line = text.lines().nth(error.line().checked_sub(1)?)?;
     let mut start = error.column().saturating_sub(1).min(line.len());

@@ -256,7 +256,8 @@ fn strict_values(text: &str) -> Result<Option<Vec<Value>>, String> {
     Ok(values.collect::<Result<_, _>>().ok())
 }
 
-/// The text from its first JSON object on, without the log of the tool that printed it.
+/// Returns `text` from the first line that begins a JSON object on, without the log lines of the
+/// tool that printed it.
 fn without_log(text: &str) -> String {
     let lines = text.lines().skip_while(|line| !line.starts_with('{'));
     let lines = lines.filter(|line| !is_log(line));

@@ -34,7 +34,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The topics in which brokers with the extensible load manager publish their load.
+/// The topic in which brokers with Pulsar's extensible load manager publish their own load. They
+/// publish the load of their bundles in `BUNDLE_TOPIC`.
 const BROKER_TOPIC: &str = "non-persistent://pulsar/system/loadbalancer-broker-load-data";
 const BUNDLE_TOPIC: &str = "non-persistent://pulsar/system/loadbalancer-top-bundles-load-data";
 
@@ -141,7 +142,8 @@ struct Collector {
     warnings: Vec<String>,
     /// The files that report a broker.
     files: BTreeMap<BrokerId, Vec<String>>,
-    /// The full paths of files that are read for something else.
+    /// The canonical paths of the command's other input files, which are skipped if a directory of
+    /// reports contains them.
     others: Vec<PathBuf>,
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 /// Timestamps below this are seconds, as in `OpenMetrics`. As milliseconds they would be in 1973.
 const SECONDS_MAX: f64 = 1e11;
 
-/// The value of one series.
+/// One sample of a Prometheus scrape: a metric's name, labels, value and optional timestamp.
 #[derive(Debug, PartialEq)]
 pub(super) struct Sample<'a> {
     pub(super) name: Cow<'a, str>,

@@ -2,7 +2,8 @@
 
 use deedbook::pulsar::reports::{BROKERS_MAX, CLUSTER_BUNDLES_MAX, Error, Reading};
 
-/// Counts what is kept of the reports, so that many small files cannot exhaust memory.
+/// Counts the load reports, bundles and notes that are kept in memory, so that many small files
+/// cannot exhaust it.
 #[derive(Debug, Default)]
 pub(super) struct Size {
     reports: usize,

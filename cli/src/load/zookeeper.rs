@@ -2,21 +2,22 @@
 
 use anstream::adapter::strip_str;
 
-/// How the shell reports a node that it could not read.
+/// The prefixes of the lines in which the ZooKeeper shell reports a node that it could not read.
 const FAILURES: [&str; 3] = [
     "Node does not exist",
     "Insufficient permission",
     "KeeperErrorCode",
 ];
 
-/// Whether the shell has printed this text.
+/// Returns whether `text` is the output of a session of the ZooKeeper shell.
 pub(super) fn is_session(text: &str) -> bool {
     let signs = ["Connecting to ", "WATCHER::", "[zk: "];
     let is_sign = |line: &str| signs.iter().any(|sign| line.starts_with(sign));
     text.lines().any(is_sign)
 }
 
-/// Returns the JSON objects of a session, one per line, and the failures that it reports.
+/// Extracts the JSON objects, one per line, and the failure messages from the output of the
+/// ZooKeeper shell.
 pub(super) fn split(text: &str) -> (String, Vec<String>) {
     let mut objects = String::new();
     let mut failures = Vec::new();

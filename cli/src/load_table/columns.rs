@@ -36,7 +36,7 @@ const BACKLOG_WORDS: &[&str] = &[
     "unacknowledged",
 ];
 
-/// Where the values of a table are.
+/// The columns of a load table that hold its times, shard names and loads.
 #[derive(Debug)]
 pub(super) struct Columns {
     pub(super) time: usize,
@@ -78,7 +78,7 @@ impl Columns {
         }
     }
 
-    /// A note on which columns are read, and which are not.
+    /// Returns a note for the user that says which columns are read, and which are ignored.
     pub(super) fn describe(&self, header: &Header) -> String {
         let mut used = Vec::from_iter(self.date.into_iter().chain([self.time]));
         let mut note = format!("read the time from {}", listed(header, &used));

@@ -53,8 +53,8 @@ const fn recurs_more(column: &Column, than: &Column) -> bool {
     column.distinct.len() * 2 <= than.distinct.len()
 }
 
-/// Whether the numbers often fall while the instants advance. That does not happen if both are
-/// forms of the same time.
+/// Returns whether `numbers` often decrease when the rows are sorted by `instants`. That does not
+/// happen if both columns are forms of the same time.
 fn disagree(instants: Vec<f64>, numbers: Vec<f64>) -> bool {
     let mut rows = Vec::from_iter(instants.into_iter().zip(numbers));
     rows.sort_by(|a, b| a.0.total_cmp(&b.0));

@@ -218,7 +218,9 @@ pub(super) fn is_single_series(head: &[u8]) -> bool {
     })
 }
 
-/// The row above the data that labels most of its values.
+/// Returns the header: the row above the data that labels the most values of `model`, a typical row
+/// of data. If another row of labels that names the shards follows it, returns the last such row
+/// instead.
 fn header_row<'a>(rows: &'a [Row], model: &Row) -> Option<&'a Row> {
     let above = rows.iter().take_while(|row| !row.resembles(model));
     let header = above

@@ -11,7 +11,7 @@ const LOAD_MAX: f64 = 1e30;
 pub(super) const UNFORMATTED: &str =
     "export the values unformatted (in Grafana, turn \"Formatted data\" off)";
 
-/// How exports write that there is no value.
+/// The cell texts by which exported tables mark a missing value.
 const MISSING: &[&str] = &[
     "",
     "-",
@@ -60,7 +60,8 @@ pub(super) enum Separator {
 #[derive(Debug, Default)]
 pub(super) struct Loads {
     evidence: Evidence,
-    /// The first unit, and its cell.
+    /// The first known unit that a load had, and the cell in which it appeared. All later units
+    /// must match it.
     unit: Option<(String, String)>,
     /// The unrecognised unit of the first load above zero, and the quoted cell. The unit is empty
     /// if that load has no such unit.
@@ -71,7 +72,8 @@ pub(super) struct Loads {
     has_percent: bool,
     has_point: bool,
     has_comma: bool,
-    /// Whether an ambiguous load ends with a zero.
+    /// Whether a load with an ambiguous separator ends with a zero, as `1,420` does. That suggests
+    /// that the separator marks thousands.
     has_trailing_zero: bool,
     largest_unambiguous: f64,
 }

@@ -37,10 +37,11 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::time::Duration;
 
-/// The layout is inferred from at most this many bytes.
+/// The maximum number of bytes at the start of a table from which its layout is inferred.
 const HEAD_BYTES: u64 = 4 << 20;
 
-/// Other formats are recognised by this many bytes.
+/// The number of bytes at the start of a stream that are examined to recognise formats other than a
+/// table.
 const START_BYTES: usize = 16 << 10;
 
 /// The load of each shard in each round.
@@ -160,7 +161,7 @@ fn start_of(input: &Input<'_>) -> String {
     String::from_utf8_lossy(head.get(..START_BYTES).unwrap_or(head)).into_owned()
 }
 
-/// Whether a text is a response of Prometheus or CloudWatch.
+/// Returns whether `start` is the beginning of a JSON query result from Prometheus or CloudWatch.
 fn is_query_result(start: &str) -> bool {
     let keys = ["\"resultType\"", "\"MetricDataResults\""];
     start.starts_with('{') && keys.iter().any(|key| start.contains(key))

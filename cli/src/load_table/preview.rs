@@ -25,11 +25,11 @@ pub(super) enum Kind {
     TimeOfDay,
 }
 
-/// The first rows, by column. Rows that are repeated exactly count once.
+/// The first rows of a load table, stored by column. Rows that are repeated exactly count once.
 pub(super) struct Preview {
     pub(super) columns: Vec<Column>,
     pub(super) rows: usize,
-    /// Whether the table has no other rows.
+    /// Whether the preview includes all rows of the table.
     pub(super) is_complete: bool,
 }
 
@@ -92,7 +92,7 @@ impl Preview {
         }
     }
 
-    /// The number of different rows, if only these columns are compared.
+    /// Returns how many distinct combinations of values `columns` have in the preview's rows.
     pub(super) fn combinations(&self, columns: &[&Column]) -> usize {
         if let [only] = columns {
             return only.distinct.len();

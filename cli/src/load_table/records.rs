@@ -16,7 +16,7 @@ const LINES_MAX: u32 = 25_000_000;
 /// The largest table, in bytes after decompression.
 const BYTES_MAX: u64 = 4 << 30;
 
-/// The rows of a text.
+/// A reader that splits the text of a load table into rows of cells.
 pub(super) struct Records<'a> {
     reader: csv::Reader<Take<Box<dyn Read + 'a>>>,
     line_end: u8,

@@ -21,7 +21,7 @@ const SAMPLES_MAX: usize = 25_000_000;
 /// The longest name of a shard, in bytes.
 const NAME_BYTES_MAX: usize = 1_000;
 
-/// The content of a table.
+/// The samples of all shards in a load table, with what is known about how to interpret them.
 pub(super) struct Samples {
     /// The series of all shards, sorted by name. Each has at least one load.
     pub(super) shards: Vec<Series>,
@@ -315,7 +315,8 @@ impl RawSeries {
     }
 }
 
-/// Whether a spreadsheet wrote this in place of a value: `#N/A`, `#VALUE!`, `#NAME?` or `#####`.
+/// Returns whether `cell` is an error that a spreadsheet wrote in place of a value, such as `#N/A`,
+/// `#VALUE!`, `#NAME?` or `#####`.
 fn is_spreadsheet_error(cell: &str) -> bool {
     cell.strip_prefix('#').is_some_and(|rest| {
         let is_named = rest.starts_with(char::is_uppercase) && rest.ends_with(['!', '?']);

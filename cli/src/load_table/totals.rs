@@ -3,7 +3,8 @@
 use super::headings::words;
 use super::{LoadTable, quoted};
 
-/// A total may differ from the sum by this share, because formatted values are rounded.
+/// The fraction by which a shard's load may differ from the sum of all other loads, and still count
+/// as their total. It allows for the rounding of formatted values.
 const TOLERANCE: f64 = 0.02;
 
 /// The approximate number of rounds that are sampled to find a total.

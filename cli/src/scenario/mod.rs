@@ -72,7 +72,7 @@ impl Setup {
     }
 }
 
-/// The length of a history, in rounds.
+/// The length of a recorded load, and the interval between its samples, both in rounds.
 pub(crate) struct RecordedRounds {
     pub(crate) total: u32,
     pub(crate) per_sample: u32,
@@ -483,7 +483,8 @@ fn has_reports(path: &Path) -> bool {
 }
 
 impl File {
-    /// The cluster with its load: from a trace, from reports, or as described.
+    /// Builds the scenario's cluster with its load: from the table in `trace`, from the load
+    /// reports in `reports`, or else from the brokers and namespaces that the file lists.
     fn cluster(
         &self,
         path: &Path,
@@ -516,7 +517,8 @@ impl File {
         }
     }
 
-    /// The cluster that the file describes.
+    /// Builds a synthetic cluster from the brokers and namespaces that the file lists. Fails if the
+    /// file lists no brokers, or also names a trace or reports.
     fn described(&self) -> Result<Scenario, String> {
         if self.trace.is_some() {
             let reason = "it has both `trace` and reports or namespaces; keep one of them";

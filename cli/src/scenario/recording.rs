@@ -82,8 +82,9 @@ pub(super) fn recorded(
     })
 }
 
-/// A note on the bundles that left a running broker, because the simulation then differs from the
-/// exports.
+/// Returns a note that counts the bundles that left a running broker in the recorded history, or
+/// `None` if none did. The simulation does not replay those moves, so it differs from the
+/// recording.
 fn recorded_moves(history: &[(Duration, ClusterLoad)]) -> Option<String> {
     let mut moves = 0_usize;
     let mut messages = 0.0;

@@ -109,7 +109,8 @@ fn default_brokers(shards: usize) -> SyntheticBroker {
     }
 }
 
-/// A namespace for each shard, so that moves, constraints and events can name it.
+/// Returns a distinct namespace name for each shard, so that moves, constraints and events can
+/// refer to the shard.
 fn namespace_names(shards: &[String]) -> impl Iterator<Item = String> {
     let mut used = BTreeSet::new();
     shards.iter().enumerate().map(move |(index, shard)| {

@@ -24,7 +24,8 @@ pub(crate) struct Details {
 }
 
 impl Details {
-    /// How many of a list's entries to print.
+    /// Returns how many entries to print of a list that has `all` entries: all of them with
+    /// `--details`, and otherwise at most 10.
     pub(crate) fn shown(self, all: usize) -> usize {
         if self.wanted { all } else { all.min(10) }
     }

@@ -9,7 +9,7 @@ const COLUMNS_MAX: usize = 60;
 /// The least width of a plot, however narrow the terminal is.
 const COLUMNS_MIN: usize = 10;
 
-/// The greatest number of events that are named.
+/// The maximum number of events that a plot marks and lists.
 const EVENTS_MAX: usize = 12;
 
 const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

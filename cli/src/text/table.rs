@@ -24,7 +24,7 @@ enum Column<'a> {
     Extra(&'a str),
 }
 
-/// The width that a column needs at least, and at most.
+/// The minimum and maximum width that a column of a table needs.
 #[derive(Clone, Copy, Debug, Default)]
 struct Need {
     least: usize,
@@ -223,7 +223,8 @@ fn render(
     text
 }
 
-/// Names the omitted columns.
+/// Returns a line that names the columns that are not in `shown`, or an empty string if all are
+/// shown.
 fn omitted(columns: &[Column<'_>], shown: &[usize]) -> String {
     let missing = columns.iter().enumerate();
     let missing = missing.filter(|(at, _)| !shown.contains(at));

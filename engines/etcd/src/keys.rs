@@ -20,7 +20,8 @@
 use deedbook::ids::{BrokerId, EntryId, Epoch, LogId, Position, SessionToken};
 use etcd_client::{Compare, CompareOp, KeyValue};
 
-/// The version of the layout above.
+/// The version of the layout of keys and values in etcd, which this module's documentation
+/// describes.
 pub(crate) const LAYOUT_VERSION: u32 = 1;
 
 /// The marker in the value of the key that records a replaced session. [`LEASED`] marks the key on
@@ -111,7 +112,8 @@ impl Keys {
         format!("{}load/{broker}/:", self.prefix)
     }
 
-    /// Returns the broker whose load a part describes.
+    /// Returns the broker whose load report has a part under `key`, or `None` if `key` is not such
+    /// a key.
     pub(crate) fn broker_of_load_key(&self, key: &[u8]) -> Option<BrokerId> {
         let (owner, _) = key.split_at_checked(key.len().checked_sub("/0000".len())?)?;
         self.broker("load", owner)

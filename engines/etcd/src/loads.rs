@@ -31,7 +31,7 @@ pub(crate) struct EtcdLoads {
     leases: Arc<Mutex<BTreeMap<BrokerId, i64>>>,
 }
 
-/// A part of a compressed report.
+/// One part of a compressed load report, as it is stored under one etcd key.
 #[derive(Debug, PartialEq, Eq)]
 struct Part<'a> {
     report_id: u64,
@@ -192,7 +192,8 @@ async fn write_report(
     Ok(id)
 }
 
-/// Renews the lease of the reports, or grants a new one.
+/// Renews `lease`, the etcd lease of a broker's load report, and returns it. Grants and returns a
+/// new lease if there is none, or if it has expired.
 async fn renew_lease(connection: &Connection, lease: Option<i64>) -> Result<i64, Fault> {
     if let Some(lease) = lease {
         let renewed = connection.request(|client| async move {

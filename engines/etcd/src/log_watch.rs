@@ -43,7 +43,7 @@ pub(crate) struct LogWatch {
 
 pub(crate) enum Watched {
     Records(WatchResponse),
-    /// All records that existed at this time have been returned.
+    /// The watch has returned all records that existed at the given time.
     CurrentAt(Tick),
 }
 
@@ -55,7 +55,7 @@ struct Check {
     target: Option<Target>,
     /// The highest revision that the watch has reported since the last check.
     reached: Option<i64>,
-    /// How much longer to wait for the watch.
+    /// The time that the watch has left to catch up before this check fails.
     time_left: Duration,
     progress_due: Instant,
 }

@@ -28,7 +28,7 @@ pub(crate) struct MemberKeys {
     /// The live sessions, with their metadata.
     alive: BTreeMap<SessionToken, String>,
     draining: BTreeSet<BrokerId>,
-    /// The leader according to its key, alive or not.
+    /// The leader that the etcd key `leader` names, even if its session has ended.
     leader: Option<Leader>,
     newest: Position,
     rules: Vec<(SessionToken, u32)>,

@@ -93,8 +93,9 @@ impl EtcdRegistry {
         })
     }
 
-    /// Makes the change that a membership record describes, for callers that keep their own leases.
-    /// Returns the position of the record.
+    /// Performs the registry operation that `member` describes, such as a registration or an
+    /// election, for callers that track leases themselves. Returns the position of the resulting
+    /// membership record.
     pub(crate) fn write(&self, member: &Member) -> Result<Position, AppendError> {
         let at = |number: u64| Position::new(number);
         let written = match member {
@@ -341,7 +342,8 @@ impl EtcdRegistry {
         left.await
     }
 
-    /// Records the expiries among these keys, unless another process is already doing so.
+    /// Writes the end of the expired sessions in `found` to the log, unless another process is
+    /// already doing so.
     async fn record_expiries(&self, found: &MemberKeys) -> Result<(), Fault> {
         let record_lease = OnceCell::new();
         let mut records = Vec::new();

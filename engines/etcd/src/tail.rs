@@ -150,7 +150,7 @@ struct Follower {
     permits: Arc<Semaphore>,
     live_at: Arc<AtomicU64>,
     clock: Arc<dyn Clock>,
-    /// All records that existed at this time have been queued.
+    /// The latest time for which all records that existed then are known to have been queued.
     current_at: Tick,
     /// Whether `CaughtUp` was the last item sent.
     reported_caught_up: bool,

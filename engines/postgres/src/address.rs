@@ -52,7 +52,8 @@ pub struct Address {
     pub(crate) passfile: Option<PathBuf>,
     pub(crate) tls: Tls,
     pub(crate) target: Target,
-    /// Whether `tcp_user_timeout` was given, and is not our default.
+    /// Whether the parameter `tcp_user_timeout` was set explicitly, rather than taken from this
+    /// crate's defaults.
     pub(crate) has_user_timeout: bool,
     /// The name of the cluster's schema, as a quoted SQL identifier.
     pub(crate) schema: String,

@@ -49,8 +49,8 @@ impl<'a, T> Caller<'a, T> {
             .map(|served| (served.fence(), served.bundle().clone()))
     }
 
-    /// Whether the bundle's `release` hook has begun since this call did. The call could then
-    /// overwrite what that hook flushes.
+    /// Returns whether the bundle's `release` hook began after this call was made. The call could
+    /// then overwrite what that hook flushes.
     fn is_overtaken(&self) -> bool {
         self.kind != CallerKind::Release
             && self

@@ -94,7 +94,8 @@ impl Canceller {
     }
 }
 
-/// A stream whose shutdown waits for that of the peer, or a TLS connector that makes one.
+/// Wraps a stream so that its shutdown waits for the peer to shut down too, or wraps a TLS
+/// connector so that it produces such streams.
 struct Lingering<T>(T);
 
 impl<S, T: TlsConnect<S, Future: Send + 'static>> TlsConnect<S> for Lingering<T> {

@@ -98,7 +98,8 @@ impl Claims {
         &self.pool.address().schema
     }
 
-    /// Returns the start time of the server that was reached last.
+    /// Returns the start time of the writable server that was reached last, which identifies that
+    /// server.
     pub(crate) fn server(&self) -> u64 {
         *self.pool.connector.primary.identity.borrow()
     }

@@ -115,7 +115,8 @@ impl Connection {
         answer.map(drop)
     }
 
-    /// Sends one message, and returns the rows of its last query.
+    /// Sends the SQL in `message` to the server as a single message, and returns the rows of its
+    /// last query.
     pub(crate) async fn send(&mut self, message: &str) -> Result<Vec<Row>, Error> {
         self.send_until(sleep(self.pool.connector.timeout), message)
             .await

@@ -32,7 +32,7 @@ pub(crate) struct Observer {
     /// The time that counts towards expiry, which leaves out most of an outage. It never advances
     /// faster than the clock.
     elapsed: Duration,
-    /// When the last answer arrived.
+    /// When the answer to the last query for the leases arrived.
     answered_at: Tick,
     has_failed: bool,
     first_seen: BTreeMap<Lease, Duration>,

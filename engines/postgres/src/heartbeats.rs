@@ -29,12 +29,12 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-/// A write on the heartbeat connection waits for the log's lock for at most the session TTL divided
-/// by this number.
+/// The divisor of the session TTL that gives the longest time for which a write on the heartbeat
+/// connection waits for the log's lock.
 const LOCK_WAITS_PER_TTL: u32 = 10;
 
-/// A call that has yielded the connection to heartbeats retries after the session TTL divided by
-/// this number.
+/// The divisor of the session TTL that gives the delay before a call retries, after it has yielded
+/// the connection to heartbeats.
 const RETRIES_PER_TTL: u32 = 100;
 
 /// The fraction of the session TTL within which calls on the heartbeat connection must be expected

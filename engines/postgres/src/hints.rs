@@ -38,7 +38,8 @@ pub(crate) struct Hints {
     /// The random payload of this process's messages, by which this process recognises its own
     /// notifications.
     sender: String,
-    /// Guards the count of notifications. None until this process registers a session.
+    /// Guards the number of notifications since the log was last quiet. It is `None`, and no
+    /// notifications are sent, until this process registers a session.
     burst: Mutex<Option<Burst>>,
     is_due: Notify,
     /// The position of the newest membership record that this process has read or written.
@@ -103,7 +104,8 @@ impl Hints {
             .await
     }
 
-    /// Starts to send notifications. The first one opens the connection that listens.
+    /// Lets this process send notifications from now on. They use the heartbeat connection, which
+    /// also listens for those of other processes, so the first one opens it if necessary.
     pub(crate) fn enable(&self) {
         *self.burst.lock() = Some(Burst::default());
     }
@@ -128,7 +130,8 @@ impl Hints {
             .fetch_max(position.get(), Ordering::Relaxed);
     }
 
-    /// Whether a member list that ends at this position is known to be outdated.
+    /// Returns whether this process has seen a membership record after `position`, in which case a
+    /// member list that ends at `position` is outdated.
     pub(crate) fn has_member_after(&self, position: Position) -> bool {
         self.newest_member.load(Ordering::Relaxed) > position.get()
     }

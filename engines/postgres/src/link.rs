@@ -175,7 +175,8 @@ impl Database {
         true
     }
 
-    /// Calls a function of the schema.
+    /// Calls an SQL function of the log's schema, and returns its rows. `function` is the
+    /// function's name followed by its arguments.
     pub(crate) async fn call(&self, lane: Lane, function: &str) -> Result<Vec<Row>, Error> {
         let query = format!("select * from {}.{function}", self.schema());
         self.run(lane, &query).await
@@ -195,7 +196,8 @@ impl Database {
         self.hints.note_written(position);
     }
 
-    /// Returns the error for an answer that the functions of the schema do not give.
+    /// Returns the error for a response that the schema's SQL functions never give, which suggests
+    /// that the schema was modified.
     pub(crate) fn unexpected(&self) -> Error {
         let message = "unexpected response; was the schema modified?";
         Error::refused(self.address(), ErrorKind::InvalidData, message)
@@ -293,7 +295,8 @@ impl Link {
         row.ok_or_else(|| self.database.unexpected())
     }
 
-    /// Calls a function of the schema that writes, and returns exactly one row.
+    /// Calls an SQL function of the log's schema in the lane for writes, and returns the single row
+    /// of its result. `function` is the function's name followed by its arguments.
     pub(crate) fn call(&self, function: &str) -> Result<Row, Error> {
         let schema = self.database.schema();
         self.one(Lane::Write, format!("select * from {schema}.{function}"))

@@ -157,7 +157,8 @@ impl Ownerships {
             .map(Obstacle::Doubt)
     }
 
-    /// Records an ownership and changes it, unless a newer one is known.
+    /// Calls `change` on the state of the ownership of `bundle` with this fence, and creates that
+    /// state first if necessary. Does nothing if an ownership with a higher fence is known.
     fn update(&self, bundle: &BundleId, fence: Fence, change: impl FnOnce(&mut ClaimState)) {
         let new = |holds| ClaimState {
             fence,

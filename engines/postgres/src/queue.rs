@@ -422,7 +422,8 @@ mod tests {
     }
 
     impl Callers {
-        /// Starts 100 of each call, in this order.
+        /// Creates a queue that admits `size` callers at a time, and queues 100 callers for each of
+        /// `calls`, in the given order.
         fn with_backlogs(size: usize, calls: &[Call]) -> Self {
             let mut callers = Self {
                 queue: Queue::new(size, Duration::MAX),

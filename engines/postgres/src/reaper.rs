@@ -89,8 +89,8 @@ pub(crate) struct Orphan {
     pub(crate) on_gone: Option<oneshot::Sender<()>>,
 }
 
-/// Counts an orphan towards the size of its pool, so that a stalled server gets no further
-/// connection for it.
+/// An abandoned backend's place in its pool. While this value lives, the backend counts towards the
+/// size of the pool, so that a stalled server gets no further connection in its stead.
 pub(crate) struct Place {
     pub(crate) supply: Arc<Supply>,
     pub(crate) _ticket: Arc<Ticket>,

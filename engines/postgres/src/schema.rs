@@ -9,8 +9,8 @@ use deedbook::ids::LogId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The version of the schema, as `head.revision` and a minor number. The engine also runs on the
-/// earlier ones.
+/// The schema version that this release creates, as `head.revision` and a minor number. The engine
+/// also runs on earlier versions of the schema.
 const VERSION: (u64, u64) = (4, 1);
 
 /// The highest `head.version` that this release accepts. A higher one is meant to lock this release

@@ -91,8 +91,8 @@ impl Dictionary {
         names.map(StoredName::bytes_max).sum()
     }
 
-    /// Takes the names that were introduced since the last call. They are stored with the value
-    /// that uses names.
+    /// Removes and returns the names that were introduced since the last call. The caller stores
+    /// their definitions together with the value that first uses them.
     pub(crate) fn take_introduced(&mut self) -> Vec<StoredName> {
         std::mem::take(&mut self.introduced)
     }

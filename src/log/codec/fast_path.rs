@@ -278,7 +278,7 @@ impl<'b> Cursor<'b> {
 struct NameTracker<'n> {
     /// How many names of each kind are known at this point.
     known: Mark,
-    /// The introduced names that were not used yet.
+    /// The names that the entry introduces and has not used yet.
     names: &'n [StoredName],
 }
 

@@ -61,7 +61,8 @@ impl<T: Clone + Eq + Hash> Interner<T> {
         }
     }
 
-    /// The stored clone of a name, if the name was introduced here.
+    /// Returns a clone of the interned copy of `name`, which shares that copy's allocation, or
+    /// `None` if the name has not been interned.
     pub(super) fn get_shared(&self, name: &T) -> Option<T> {
         self.name(self.lookup(name)?).ok().cloned()
     }

@@ -106,7 +106,8 @@ impl BlockCursor {
             .is_ok_and(|length_field| self.checksum(length_field, content) == crc)
     }
 
-    /// Checks the bytes from the footer to the end of the file.
+    /// Checks that `bytes`, which run from the footer to the end of the snapshot file, are exactly
+    /// one footer whose checksum and counts match the blocks before this cursor.
     pub(super) fn check_footer(self, bytes: &[u8]) -> Result<(), &'static str> {
         if bytes.len() < block::FOOTER_BYTES {
             return Err("truncated footer");

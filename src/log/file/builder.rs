@@ -344,7 +344,8 @@ fn create(spare: &Spare, log: LogId) -> Result<LogEnd, OpenError> {
     })
 }
 
-/// Ends earlier sessions, then makes the log available.
+/// Writes the record that ends all earlier sessions, and then starts the log's threads and returns
+/// the open log.
 fn start(
     shared: Shared,
     recovery_report: RecoveryReport,

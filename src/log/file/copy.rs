@@ -245,7 +245,9 @@ impl Copying {
         Ok(None)
     }
 
-    /// Restarts the copy if the directory has changed; otherwise returns the error.
+    /// Handles an `error` that occurred while copying. If the source's list of files has changed
+    /// meanwhile, empties the target and starts the copy again, unless no attempts are left.
+    /// Otherwise returns `error`.
     fn restart(&mut self, error: OpenError) -> Result<(), CopyError> {
         let listing_now = directory::list(&*self.source)?;
         if listing_now == self.plan.listing {

@@ -28,7 +28,8 @@ struct Run {
 }
 
 impl Run {
-    /// The position that a counter would have if the run reached it.
+    /// Returns the log position of the entry with this counter, extrapolating if the counter lies
+    /// beyond the end of the run.
     fn position(&self, counter: u64) -> u64 {
         self.positions.start.saturating_add(counter - self.counter)
     }

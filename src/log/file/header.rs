@@ -137,7 +137,8 @@ mod tests {
         assert_eq!(found, Err(FormatError::Newer { version: 2 }));
     }
 
-    /// With a higher start, positions would overflow while the file is read.
+    /// A header whose start position is zero or above `START_MAX` is rejected. Above that limit,
+    /// positions could overflow while the file is read.
     #[test]
     fn out_of_range_start_is_damage() {
         let decode = |start| {

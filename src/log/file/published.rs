@@ -74,7 +74,8 @@ impl Published {
         }
     }
 
-    /// Publishes records that were written to this segment. Tails read them from the files.
+    /// Makes `count` records that were written to `segment` visible to readers, and clears the
+    /// cache of recent payloads. Tails therefore read these records from the files.
     pub(super) fn push_uncached(&mut self, segment: Position, count: usize) {
         self.set_segment(segment);
         self.end = Position::new(self.end.get() + count as u64);
@@ -82,7 +83,8 @@ impl Published {
         self.recent_bytes = 0;
     }
 
-    /// Publishes the payloads of a group that was written to this segment.
+    /// Makes the payloads that a group commit has written to `segment` visible to readers, and adds
+    /// them to the cache of recent payloads.
     pub(super) fn push(&mut self, segment: Position, written: Written) {
         self.set_segment(segment);
         let first = self.end;

@@ -210,8 +210,9 @@ impl LogReader {
     }
 }
 
-/// Returns the error, unless the list of segments has changed: then the caller retries. The segment
-/// that was read may have been trimmed, and its file zeroed or reused.
+/// Returns `error` if the log's segments are still those in `listed`. Otherwise returns `Ok(None)`,
+/// which tells the caller to retry, because the segment that was read may have been trimmed, and
+/// its file zeroed or reused.
 fn fail_unless_changed<T>(
     error: ReadError,
     listed: &[Position],

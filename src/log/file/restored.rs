@@ -10,7 +10,8 @@ use super::segment::SegmentReader;
 use crate::ids::Position;
 use crate::storage::{self, Storage};
 
-/// The position of the last restore, given the first retained segment.
+/// Returns the position at which the log was last restored, or `None` if it never was. `oldest` is
+/// the first retained segment.
 pub(super) fn find(listing: &Listing, oldest: &SegmentReader) -> Option<Position> {
     let first = oldest.first();
     if oldest.previous() == Position::ZERO {

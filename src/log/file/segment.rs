@@ -18,8 +18,8 @@ use std::sync::Arc;
 /// limit.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
 
-/// How many bytes to read at first, and when looking for new frames. After a compaction, a segment
-/// holds little but zeroes.
+/// The size of the first read from a segment, and of a read that looks for new frames, in bytes. It
+/// is small because, after a compaction, a segment holds little but zeroes.
 const CHUNK_BYTES_MIN: usize = 4 * 1024;
 
 /// How many bytes to read at a time when checking that only zeroes follow.
@@ -319,7 +319,8 @@ fn len_without_trailing_zeroes(bytes: &[u8]) -> usize {
         .map_or(0, |last| last + 1)
 }
 
-/// The buffered bytes from the offset of the next frame.
+/// Returns the part of `buffer` from the file offset `offset` on. `buffer_start` is the file offset
+/// at which the buffer begins.
 fn unread(buffer: &[u8], buffer_start: u64, offset: u64) -> &[u8] {
     let skipped = usize::try_from(offset.saturating_sub(buffer_start)).unwrap_or(usize::MAX);
     buffer.get(skipped..).unwrap_or_default()

@@ -170,7 +170,8 @@ impl Spare {
         }
     }
 
-    /// Whether a compaction needs the rest of a segment of `size` bytes, of which `used` are written.
+    /// Returns whether the unused rest of a segment must be left free for a compaction. The segment
+    /// has `size` bytes, of which `used` are written.
     pub(super) fn is_reserved(&self, size: u64, used: u64) -> bool {
         match size.cmp(&self.sizes.first) {
             // The segment may come from the reserve. If entries could fill it, a program that keeps
@@ -205,8 +206,9 @@ impl Spare {
         }
     }
 
-    /// Makes `spare.ready` with the size of the next segment. `fits` decides whether the files may
-    /// grow by a number of bytes.
+    /// Prepares the file `spare.ready`, filled with zeroes to the size of the next segment, unless
+    /// it is ready already. `fits` decides whether the log's files may grow by a given number of
+    /// bytes.
     fn fill(&self, state: &mut State, fits: impl Fn(u64) -> bool) -> Result<(), storage::Error> {
         if state.is_ready {
             return Ok(());

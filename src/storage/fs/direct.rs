@@ -132,7 +132,8 @@ fn direct_io_block_size(file: &fs::File) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// The test writes through the page cache, so that it runs on every file system.
+    /// After each append, the file holds the data followed by zeroes, whatever the alignment. The
+    /// test writes through the page cache, so that it runs on every file system.
     #[test]
     fn direct_writes_at_any_alignment_leave_data_then_zeroes() {
         let starts = [0, 1, PAGE - 1, PAGE, PAGE + 7];

@@ -146,9 +146,9 @@ impl FsStorage {
     }
 }
 
-/// The directories that may hold a name that is not durable: the parents of all directories that do
-/// not exist yet. If `dir` exists, its own parent: an earlier process may have created `dir` just
-/// before a crash.
+/// Returns the directories that must be synced to make the path `dir` durable: the parent of each
+/// directory in the path that does not exist yet. If `dir` exists, returns its own parent, because
+/// an earlier process may have created `dir` just before a crash.
 fn unsynced_parents(dir: &Path) -> Vec<&Path> {
     let mut parents: Vec<_> = dir
         .ancestors()

@@ -108,7 +108,8 @@ impl WitnessDir {
         })
     }
 
-    /// The witness with this id, if that very file is in this directory.
+    /// Returns the witness file with the ID `id`, or `None` if this directory does not hold that
+    /// exact file, as for a process on another host.
     pub(crate) fn find(&self, id: &str) -> Option<Witness> {
         // The members on other hosts cost no system call.
         if !id.contains(&self.identity.boot_id) {
@@ -169,7 +170,8 @@ impl WitnessDir {
         let _ = rustix::fs::utimensat(&self.directory, name, &times, AtFlags::SYMLINK_NOFOLLOW);
     }
 
-    /// Removes a witness, unless another process was faster.
+    /// Removes a witness file. Errors are ignored, because another process may have removed it
+    /// first.
     pub(crate) fn remove(&self, witness: &Witness) {
         let _ = rustix::fs::unlinkat(&self.directory, name_of(&witness.id), AtFlags::empty());
     }

@@ -204,7 +204,8 @@ impl DirtySector {
         }
     }
 
-    /// Remembers the content before a write.
+    /// Records the sector's content before a write replaces it, so that a crash can leave that
+    /// version. Drops the oldest version if `OLD_VERSIONS_MAX` are recorded already.
     fn supersede(&mut self, content: &[u8]) {
         if self.older.len() == OLD_VERSIONS_MAX {
             self.older.remove(0);
@@ -357,7 +358,8 @@ impl Disk {
         }
     }
 
-    /// Handles a failed sync of a file. `drops` says whether unsaved bytes become invisible.
+    /// Simulates a failed sync of a file. If `drops` is set, the sectors that the sync did not
+    /// persist revert to their durable content. Otherwise their bytes stay visible.
     pub(super) fn fail_sync(&mut self, inode: u64, drops: bool) {
         match self.inodes.get_mut(&inode) {
             Some(inode) if drops => inode.fail_sync_and_drop(self.sector_bytes),

@@ -43,8 +43,8 @@ use std::sync::Arc;
 pub struct MemoryStorage {
     shared: Arc<Mutex<Shared>>,
     path: PathBuf,
-    /// The number of crashes and restarts before this handle was made. The next one invalidates the
-    /// handle.
+    /// The number of simulated crashes and restarts before this handle was created. The next crash
+    /// or restart invalidates the handle.
     generation: u64,
 }
 
@@ -237,7 +237,7 @@ impl MemoryStorage {
     }
 }
 
-/// Whether an operation succeeds.
+/// Whether a simulated operation is to succeed, or to fail with an injected error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Succeed,

@@ -9,7 +9,7 @@ fn bytes(storage: &MemoryStorage, name: &str) -> Vec<u8> {
     bytes
 }
 
-/// A durable file `a` with 2,000 bytes of value 1.
+/// Creates a storage with one durable file, `a`, which holds 2,000 bytes of value 1.
 fn storage_with_durable_file() -> (MemoryStorage, Arc<dyn File>) {
     let storage = MemoryStorage::new();
     let file = storage.create("a").unwrap();

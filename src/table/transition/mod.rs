@@ -152,7 +152,8 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// Decodes a change that keeps the owner.
+    /// Classifies a change that keeps the bundle's owner, `from`, as the start or the end of an
+    /// offer or a probe.
     fn decode_offer(
         bundle: &BundleId,
         from: &'a BrokerId,

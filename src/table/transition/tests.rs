@@ -5,7 +5,7 @@ use super::*;
 use crate::ids::{Cuts, Epoch, Holder, KeyRange, Position, SessionToken};
 use crate::state::{Body, Change, Entry};
 
-/// Two bundles of one namespace, under protocol version 2.
+/// A test fixture: a table under protocol version 2, with one namespace of two bundles.
 struct Log {
     table: Table,
     halves: [BundleId; 2],

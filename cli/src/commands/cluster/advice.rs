@@ -21,7 +21,8 @@ const PREPARED_SPLIT_MAX: u64 = 3600;
 /// not count as problems.
 pub(super) const FAILURE_RECENT: u64 = 60;
 
-/// A broker is overloaded at this percentage of its fullest resource.
+/// The usage of a broker's fullest resource, in percent, from which the broker is reported as
+/// overloaded.
 const HOT: f64 = 90.0;
 
 /// Fills in the problems and the verdict of an overview.

@@ -223,7 +223,8 @@ impl Overview {
     }
 }
 
-/// Ends the line with the age and the reason of a change.
+/// Ends a line of output with how long ago a change began, or at which position if the time is
+/// unknown, and with the reason for the change.
 fn write_start(f: &mut Formatter<'_>, start: &Start) -> fmt::Result {
     match start.seconds {
         Some(_) => write!(f, " for {}", seconds(start.seconds))?,
@@ -322,7 +323,7 @@ fn role(broker: &Broker) -> String {
     }
 }
 
-/// How many bundles are free, in a sentence.
+/// Returns the message that says how many bundles are free, and that a lookup assigns them.
 pub(super) fn free(number: usize) -> String {
     match number {
         1 => "1 bundle is free. It is assigned at the next lookup.".to_owned(),

@@ -28,7 +28,8 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    /// Says how a name was read, if the user may have meant something else.
+    /// Writes a warning that says how the name was interpreted, if the user may have meant
+    /// something else by it.
     pub(super) fn warn_if_ambiguous(&self, err: &mut dyn Write) {
         let warning = match self {
             Self::DecimalKey(_, key, text) => {
@@ -148,7 +149,7 @@ pub(super) fn unknown_namespace(table: &Table, namespace: &Namespace) -> Error {
     }
 }
 
-/// How many names an error lists.
+/// The maximum number of bundles or namespaces that an error message lists.
 const KNOWN_SHOWN: usize = 8;
 
 /// Parses a key in hexadecimal, such as `0x1c2f0a11`, or in decimal digits.

@@ -71,7 +71,8 @@ impl History {
         }
     }
 
-    /// Reads a line of a tool's log. `pulsar-client` logs the settings of its reader.
+    /// Examines a line of a Pulsar tool's own log for evidence that the compacted part of the topic
+    /// was read. `pulsar-client` logs the settings of its reader, which include `readCompacted`.
     pub(super) fn read_log(&mut self, line: &str) {
         if line.contains("\"readCompacted\":true") {
             self.read_compacted = Some(true);

@@ -8,7 +8,8 @@ use deedbook::pulsar::rules::BrokerTerms;
 use serde::Serialize;
 use std::collections::{BTreeMap, HashSet};
 
-/// The greatest length of a list of events; more are only counted.
+/// The maximum number of events that each list in the output holds. Further events are only
+/// counted.
 pub const LISTED_MAX: usize = 100_000;
 
 /// The maximum memory that the bundles of all replays may take, by estimate, in bytes.

@@ -22,7 +22,7 @@ use std::path::Path;
 /// The number of lines that are read between updates of the progress bar and checks for Ctrl-C.
 const LINES_PER_CHECK: u64 = 1024;
 
-/// The error for a printed message that has no key.
+/// The error message for a Pulsar message that a tool has printed without its key.
 const NO_KEY: &str = "it has no key, which names the bundle; `pulsar-client consume` prints keys, \
                       `pulsar-admin topics peek-messages` does not";
 
@@ -127,7 +127,8 @@ impl Source<'_> {
         !self.is_stopped()
     }
 
-    /// Handles an error after which the parser cannot continue.
+    /// Handles a JSON error after which the parser cannot continue. An I/O error is returned, and
+    /// any other error is recorded as an unreadable event.
     fn end_with(&mut self, error: serde_json::Error) -> io::Result<()> {
         self.replay.lines += 1;
         if error.is_io() {

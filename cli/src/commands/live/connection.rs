@@ -22,7 +22,9 @@ pub(crate) struct Connection {
     pub(crate) address: PathBuf,
     /// The log with all the history that it retains.
     pub(crate) history: Arc<dyn EventLog>,
-    /// The brokers' shared state outside the log; `None` for files, where it stays in the process.
+    /// The cluster's state on its server, apart from the log, such as the registry and the load
+    /// reports. It is `None` for a log in files, whose brokers keep that state in their own
+    /// process.
     shared: Option<Inspected>,
 }
 
@@ -110,7 +112,8 @@ pub(crate) fn health(cluster: &Cluster, members: &Members) -> BTreeMap<BrokerId,
     Health::of_members(&cluster.loads().profiles(), members)
 }
 
-/// The cluster at an address, opened for joining.
+/// Opens the cluster at `address` so that the command can join it. Fails if `address` is a
+/// directory, whose cluster can only be inspected.
 pub(crate) fn join(address: &Path) -> Result<Cluster, Error> {
     let cluster = engine::join(address)?;
     cluster.ok_or_else(|| Error::OnlyLook {

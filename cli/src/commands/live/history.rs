@@ -119,7 +119,7 @@ impl ClusterHistory {
         Ok(event.map_or_else(Vec::new, |event| self.read(event)))
     }
 
-    /// Reads the new records.
+    /// Applies the log's records that are available now to this history, and drops their events.
     pub(crate) fn refresh(&mut self) -> Result<(), Error> {
         while let Some(event) = self.reader.poll()? {
             self.read(event);

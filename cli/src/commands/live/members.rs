@@ -175,7 +175,8 @@ impl LogMembers {
         self.ended_sessions.get(&session).copied()
     }
 
-    /// The broker that a record is about.
+    /// Returns the broker that a membership record is about, or `None` if it concerns no single
+    /// broker or the broker is unknown.
     pub(crate) fn affected_broker(&self, member: &Member, table: &Table) -> Option<BrokerId> {
         let session = match member {
             Member::Opened => return None,

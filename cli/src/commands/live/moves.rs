@@ -51,7 +51,8 @@ impl Moves {
         *self = Self::default();
     }
 
-    /// How the change of a bundle began, if that was read.
+    /// Returns how the bundle's unfinished move, unload, split or merge began, or `None` if no such
+    /// beginning was read.
     pub(crate) fn begun(&self, bundle: &BundleId) -> Option<&StartedMove> {
         self.in_flight.get(bundle)
     }
@@ -61,7 +62,7 @@ impl Moves {
         self.ended.iter().rev()
     }
 
-    /// Applies a changed row.
+    /// Updates the moves in flight and the finished moves for a row that changed at `position`.
     pub(crate) fn read(
         &mut self,
         position: Position,

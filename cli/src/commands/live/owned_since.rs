@@ -21,7 +21,8 @@ impl OwnedSince {
         }
     }
 
-    /// Applies a changed row.
+    /// Processes a changed row. Remembers when the bundle got its owner if the change keeps the
+    /// fencing token, and forgets that position otherwise.
     pub(crate) fn read(&mut self, change: &RowChange) {
         let bundle = &change.bundle;
         match (&change.before, &change.after) {

@@ -27,7 +27,8 @@ pub(crate) struct Past {
 }
 
 impl Past {
-    /// Reads the entries up to a time. Fails if the history does not reach back that far.
+    /// Rebuilds the table as it was at the time `at`, by replaying the entries up to then. Fails if
+    /// the retained history does not reach back that far.
     pub(crate) fn read(connection: &Connection, at: UnixTime) -> Result<Self, Error> {
         let mut feed = Feed::new(Arc::clone(&connection.history), Position::ZERO.next());
         let mut past = Self::default();

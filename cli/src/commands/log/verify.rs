@@ -100,7 +100,7 @@ impl Verify {
     }
 }
 
-/// Reads everything that a server has of a log.
+/// Verifies a log on a server by replaying it from its newest snapshot, and prints the result.
 fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let id = log.id().to_string();
     let (flaw, table) = match replay_all(log, None) {
@@ -132,7 +132,8 @@ const fn is_damage(flaw: &table::Error) -> bool {
     )
 }
 
-/// Reads every byte of every file.
+/// Verifies a log in files by reading every byte of every file, and returns the report. Shows a
+/// progress bar meanwhile.
 pub(super) fn verify(storage: &dyn Storage, path: &Path) -> Result<inspect::Report, Error> {
     let mut verification = inspect::Verification::begin(storage)?;
     let tracker = Tracker::bytes(verification.bytes());

@@ -15,7 +15,7 @@ use std::str::FromStr;
 /// The highest score minus the lowest in a generated cluster, in points.
 const SPREAD_POINTS: f64 = 90.0;
 
-/// The size of the cluster.
+/// The numbers of brokers and bundles in a cluster that `--generate` creates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Size {
     brokers: u32,

@@ -238,7 +238,8 @@ impl Plan {
         Ok((seen, notes, source))
     }
 
-    /// Refuses arguments that belong to different commands or outputs.
+    /// Fails if the arguments cannot be used together, or if one of the paths is a scenario, which
+    /// belongs to `deedbook simulate`.
     fn check(&self) -> Result<(), Error> {
         let refuse = |flag, reason| Err(Error::Apart { flag, reason });
         let is_scenario = |path: &PathBuf| {

@@ -45,7 +45,8 @@ impl<R> From<(BundleId, R)> for Staying<R> {
     }
 }
 
-/// A table of what stays, with the reason for each bundle.
+/// Builds a table that lists each bundle in `staying` with the reason why it stays, under the
+/// column heading `heading`.
 pub(super) fn reasons<'a, R: Display>(
     heading: &'a str,
     staying: &'a [Staying<R>],

@@ -146,7 +146,7 @@ fn scores(brokers: &[BrokerOutput]) -> Grid<'_, &BrokerOutput> {
     with_traffic(table, brokers, |row| (row.message_rate, row.throughput))
 }
 
-/// Adds the messages and bytes per second of the rows, if any row has some.
+/// Adds columns for messages and bytes per second to `table`, unless no row has any traffic.
 fn with_traffic<'a, T>(
     table: Grid<'a, &'a T>,
     rows: &[T],

@@ -32,7 +32,7 @@ pub(super) struct Flags {
     trace: bool,
 }
 
-/// A list of faults.
+/// The value of `--faults`: the kinds of faults to inject.
 #[derive(Clone, Debug)]
 struct Kinds(Vec<FaultKind>);
 
@@ -205,7 +205,8 @@ impl Output {
 }
 
 impl Broken {
-    /// Searches for a shorter run that fails as well.
+    /// Creates the report of a failed run. First searches for a shorter run that also fails, and
+    /// reports that one if it is found.
     fn new(chaos: &Chaos, failure: Failure, err: &mut dyn Write) -> Self {
         let _ = writeln!(
             err,

@@ -14,7 +14,7 @@ const PERIOD_ROUNDS_MIN: u32 = 5;
 /// The division of a recorded history into rounds for the search and rounds for the validation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Holdout {
-    /// The search sees this many rounds.
+    /// The number of rounds at the start of the history that the search uses.
     pub(super) search_rounds: u32,
     /// The last round of the validation, which begins after `search_rounds`.
     pub(super) last_round: u32,
@@ -112,7 +112,8 @@ impl Basis {
         }
     }
 
-    /// What was measured, as a plural noun.
+    /// Returns the plural noun by which the output refers to the validation's runs, such as
+    /// "held-back seeds".
     pub(super) const fn noun(self) -> &'static str {
         match self {
             Self::Seeds => "held-back seeds",

@@ -185,7 +185,9 @@ impl Output {
         output
     }
 
-    /// Adds the keys for `broker.conf` if these runs in reference mode confirm the gain.
+    /// Sets the verdict for users of Apache Pulsar. Also adds the keys for `broker.conf` if
+    /// `checked`, the validation in reference mode, confirms the gain, and the simulation models
+    /// the brokers' settings.
     pub(super) fn advise_pulsar(
         &mut self,
         search: &Search<'_>,

@@ -25,7 +25,7 @@ const BEST_COUNT: usize = 3;
 /// The maximum number of candidates in one batch. Ctrl-C loses at most one batch of results.
 const BATCH_MAX: usize = 32;
 
-/// Settings that were tried.
+/// A choice of settings that the search has tried, with its results.
 #[derive(Clone, Debug)]
 pub(super) struct Candidate {
     pub(super) choice: Choice,
@@ -208,7 +208,8 @@ impl<'a> Search<'a> {
             .collect())
     }
 
-    /// The outcomes of each choice, in order of scenarios and seeds.
+    /// Runs each of `choices` on every scenario with each of `seeds`. Returns a list of outcomes
+    /// for each choice, ordered by scenario and then by seed.
     fn run_choices(&self, choices: &[Choice], seeds: &[u64]) -> Result<Vec<Vec<Outcome>>, Error> {
         let mut outcomes_by_choice = vec![Vec::new(); choices.len()];
         let settings = choices.iter().map(|choice| self.settings(choice));
@@ -230,7 +231,8 @@ impl<'a> Search<'a> {
         Variant::new(settings.clone(), loaded.placement().or(of_pulsar))
     }
 
-    /// Measures the complete runs of each variant, in order of seeds.
+    /// Runs each variant with each of `seeds` for `rounds` rounds, and applies `measure` to the
+    /// runs that complete. Returns a list of results for each variant, in the order of the seeds.
     fn run_variants<T: Clone + Send>(
         &self,
         loaded: &Loaded,

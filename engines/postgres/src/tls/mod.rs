@@ -60,7 +60,8 @@ pub(crate) struct Tls {
     default_crls: Option<PathBuf>,
     versions: Vec<&'static SupportedProtocolVersion>,
     sends_name: bool,
-    /// The host names that end with a dot.
+    /// The host names in the address that end with a dot, in lower case. The verifier needs them
+    /// because rustls removes that dot.
     absolute_hosts: Vec<String>,
 }
 

@@ -19,7 +19,8 @@ use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameCon
 const NETSCAPE_TYPE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.16.840.1.113730.1.1");
 const NETSCAPE_SERVER_BIT: usize = 1;
 
-/// The extensions that may be critical. libpq asks for no policy, so policies restrict nothing.
+/// The certificate extensions that are accepted even if they are marked as critical. libpq asks for
+/// no certificate policy, so the policy extensions restrict nothing.
 const KNOWN_EXTENSIONS: [ObjectIdentifier; 11] = [
     rfc5280::ID_CE_BASIC_CONSTRAINTS,
     rfc5280::ID_CE_CERTIFICATE_POLICIES,

@@ -15,7 +15,8 @@ use x509_cert::der::Encode;
 pub(super) struct Verifier {
     pub(super) trust: Option<Trust>,
     pub(super) checks_name: bool,
-    /// The host names that end with a dot, in lower case. rustls passes them on without it.
+    /// The host names in the address that end with a dot, in lower case. rustls removes the dot
+    /// before it calls the verifier, which restores it from this list.
     pub(super) absolute_hosts: Vec<String>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }

@@ -51,7 +51,8 @@ fn bincode1_options() -> impl Options {
         .with_limit(8 * ENTRY_BYTES_MAX as u64)
 }
 
-/// Decodes with bincode 1, and likewise accepts only the canonical encoding.
+/// Decodes a record with bincode 1. Like the library's decoder, this function accepts only the
+/// canonical encoding.
 fn bincode1_decode(bytes: &[u8]) -> Option<StoredRecordV1> {
     let stored: StoredRecordV1 = bincode1_options().deserialize(bytes).ok()?;
     let again = bincode1_options().serialize(&stored).ok()?;

@@ -24,7 +24,7 @@ const LEGEND: [Condition; 4] = [
     Condition::Free,
 ];
 
-/// The number of each broker in the picture, from 1.
+/// The number, counted from 1, that labels each broker in the picture of the key space.
 struct Numbers<'a>(BTreeMap<&'a BrokerId, usize>);
 
 pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {

@@ -123,7 +123,8 @@ fn measures(output: &Compared) -> Markup {
     }
 }
 
-/// A table with a row for each of these measures, and the winner in its first column.
+/// Renders an HTML table with a row for each of `measures` and a column for each variant. The best
+/// variant, if there is one, comes first.
 fn rows(output: &Compared, measures: &[(usize, &Measure)]) -> Markup {
     let is_winner = |variant: &VariantOutput| Some(&variant.name) == output.best.as_ref();
     let mut variants: Vec<_> = output.variants.iter().collect();
