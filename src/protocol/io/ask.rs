@@ -9,6 +9,10 @@ use crate::protocol::io::{Action, Merge, Request};
 pub(crate) enum Ask {
     Request(Request),
     Merge(Merge),
+    /// An assignment to the broker that placement chooses, for which any owner will do. If another
+    /// broker assigns the bundle first, this command waits for that assignment. The same assignment
+    /// as a [`Request`] fails with a conflict instead, which programs may rely on.
+    Place(BundleId),
     /// A transfer to a broker that placement chooses.
     MoveAway {
         bundle: BundleId,
@@ -67,7 +71,7 @@ impl Ask {
             }
             Self::Request(request) => matches!(request, Request::Drain { .. }),
             Self::Merge(_) | Self::MoveAway { .. } => true,
-            Self::Intervene { .. } | Self::ReportTask { .. } => false,
+            Self::Place(_) | Self::Intervene { .. } | Self::ReportTask { .. } => false,
         }
     }
 
@@ -93,6 +97,7 @@ impl Ask {
         match self {
             Self::Request(Request::Bundle { bundle, .. })
             | Self::Merge(Merge { bundle, .. })
+            | Self::Place(bundle)
             | Self::ReportTask { bundle, .. }
             | Self::MoveAway { bundle, .. }
             | Self::Intervene { bundle, .. } => Some(bundle),

@@ -211,11 +211,6 @@ impl Protocol {
         self.machine.view.config.retry_interval
     }
 
-    /// Returns the timeout of a command that names none.
-    pub(crate) const fn command_limit(&self) -> Duration {
-        self.machine.view.config.command_limit
-    }
-
     /// Checks that this broker can be drained: other brokers must be allowed to take all its
     /// bundles.
     pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {

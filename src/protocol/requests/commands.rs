@@ -34,14 +34,10 @@ impl<'a> Requests<'a> {
         request: Ask,
         deadline: Tick,
     ) -> Result<(), Refused> {
-        if self.view.leaving.is_closing() {
-            return Err(Refused::Leaving);
-        }
-        if !self.view.is_ready() {
-            return Err(Refused::NotReady);
-        }
+        self.check_accepts_commands()?;
         let id = match request {
             Ask::Request(request) => self.begin_request(request)?,
+            Ask::Place(bundle) => return self.place(ticket, &bundle),
             // The machine handles it.
             Ask::ReportTask { .. } => None,
             Ask::Merge(merge) => Some(self.merge(&merge)?),
@@ -62,6 +58,17 @@ impl<'a> Requests<'a> {
             self.watch_deadline(id, deadline);
             self.operations.check(self.view, self.output, id);
             drain::check_all(self.operations, self.view, self.output);
+        }
+        Ok(())
+    }
+
+    /// Refuses new commands while this broker is closing or not ready.
+    pub(super) fn check_accepts_commands(&self) -> Result<(), Refused> {
+        if self.view.leaving.is_closing() {
+            return Err(Refused::Leaving);
+        }
+        if !self.view.is_ready() {
+            return Err(Refused::NotReady);
         }
         Ok(())
     }
@@ -224,7 +231,7 @@ impl<'a> Requests<'a> {
         Ok(self.append(subject, Body::Changes(changes)))
     }
 
-    fn change_bundle(
+    pub(super) fn change_bundle(
         &mut self,
         bundle: &BundleId,
         expected: Option<Position>,

@@ -36,7 +36,8 @@ impl DeferredAssignments {
     /// Remembers the bundle of an unconditional `place` that is refused because the broker is not
     /// ready. Ignores other requests.
     pub(crate) fn add_request(&mut self, view: &BrokerView, request: &Ask) {
-        if let Ask::Request(Request::Bundle {
+        if let Ask::Place(bundle)
+        | Ask::Request(Request::Bundle {
             bundle,
             expected: None,
             action: Action::Assign { destination: None },

@@ -9,6 +9,7 @@ pub(super) mod goal;
 pub(super) mod lookups;
 pub(super) mod operations;
 pub(super) mod outgoing;
+mod placing;
 mod steering;
 pub(super) mod waiting_lookups;
 
@@ -125,7 +126,7 @@ impl Requests<'_> {
 
     /// Handles the outcome of an operation's entry. If it was accepted, the bundle's row shows when
     /// the operation is complete. Otherwise the operation fails, and lookups that waited for it
-    /// continue.
+    /// continue. So does a [`place`](placing) that has lost a race.
     pub(crate) fn on_entry(&mut self, id: OperationId, resolution: &Resolution) {
         let view = self.view;
         let operations = &mut *self.operations;
@@ -155,14 +156,24 @@ impl Requests<'_> {
             Resolution::Skipped => Answer::Superseded { row: row() },
             Resolution::Refused(refusal) => Answer::Refused(Refused::Log(refusal.clone())),
         };
-        if let Some(bundle) = subject.looked_up() {
-            self.bundles.on_command_failed(&bundle);
-            match answer {
-                Answer::Refused(_) => self.end_lookups(&bundle, &answer),
-                _ => self.lookups.touch(&bundle),
-            }
+        let Some(bundle) = subject.looked_up() else {
+            return self.operations.finish(self.output, id, &answer);
+        };
+        self.bundles.on_command_failed(&bundle);
+        match answer {
+            Answer::Refused(_) => self.end_lookups(&bundle, &answer),
+            _ => self.lookups.touch(&bundle),
         }
+        let places = match resolution {
+            Resolution::Rejected(Rejection::StaleVersion { .. }) | Resolution::Skipped => {
+                self.operations.take_places(id)
+            }
+            _ => Vec::new(),
+        };
         self.operations.finish(self.output, id, &answer);
+        for ticket in places {
+            self.continue_place(ticket, &bundle, resolution);
+        }
     }
 
     /// Answers a request that has timed out, with the last known state.

@@ -1,5 +1,6 @@
 //! Brokers that place the same bundles at the same time.
 
+use crate::gated_log::{compact, gated};
 use crate::setup::*;
 use deedbook::channel::CommandError;
 use deedbook::clock::ManualClock;
@@ -57,15 +58,9 @@ impl Race {
 
     /// Starts a command on the loser, and lets the winner take all free bundles before it arrives.
     fn overtake<T>(&self, command: impl FnOnce(&Channel) -> T) -> T {
-        let held = &self.slow_log.faults.0;
-        *held.lock() = Some(Vec::new());
+        *self.slow_log.faults.0.lock() = Some(Vec::new());
         let result = command(&self.loser);
-        until(|| {
-            held.lock()
-                .iter()
-                .flatten()
-                .any(|(append, _)| !append.entry.changes().is_empty())
-        });
+        until(|| self.holds_a_change());
         let all = self
             .winner
             .read(|table| Vec::from_iter(table.rows().map(|(bundle, _)| bundle.clone())));
@@ -77,12 +72,26 @@ impl Race {
         result
     }
 
-    /// Writes the held appends. With `keeps_holding`, later ones never arrive.
-    fn deliver(&self, keeps_holding: bool) {
-        let held = std::mem::replace(
-            &mut *self.slow_log.faults.0.lock(),
-            keeps_holding.then(Vec::new),
-        );
+    /// Returns whether the loser has tried to append a change that has not been delivered.
+    fn holds_a_change(&self) -> bool {
+        let held = self.slow_log.faults.0.lock();
+        let mut entries = held.iter().flatten().map(|(append, _)| &append.entry);
+        entries.any(|entry| !entry.changes().is_empty())
+    }
+
+    /// Writes the held appends, and lets later ones pass.
+    fn deliver(&self) {
+        let held = self.slow_log.faults.0.lock().take();
+        self.write(held);
+    }
+
+    /// Writes the held appends, but holds later ones.
+    fn deliver_and_keep_holding(&self) {
+        let held = self.slow_log.faults.0.lock().replace(Vec::new());
+        self.write(held);
+    }
+
+    fn write(&self, held: Option<Vec<HeldAppend>>) {
         for (append, completer) in held.unwrap() {
             completer.complete(self.cluster.log().append(append).wait().unwrap());
         }
@@ -93,7 +102,7 @@ impl Race {
 fn place_follows_the_broker_that_came_first() {
     let race = Race::new();
     let placed = race.overtake(|loser| loser.place(&whole()));
-    race.deliver(false);
+    race.deliver();
     let fence = placed.wait_result().unwrap().fence;
     assert_eq!(fence, Some(here(&race.winner, 0).fence()));
 }
@@ -109,7 +118,7 @@ fn place_namespace_follows_the_broker_that_came_first() {
             .unwrap();
     }
     let placed = race.overtake(|loser| loser.place_namespace(&namespace));
-    race.deliver(false);
+    race.deliver();
     let results = placed.wait().unwrap();
     assert_eq!(results.len(), 32);
     for (bundle, result) in results {
@@ -133,10 +142,43 @@ fn expected_version_or_named_destination_still_conflicts() {
                 false => command.assign(name("loser")),
             }
         });
-        race.deliver(false);
+        race.deliver();
         let error = result.wait_result().unwrap_err();
         assert!(matches!(error, CommandError::Conflict { .. }), "{error}");
     }
+}
+
+/// A probe would change the bundle's version, and the winner's next command could conflict with it.
+#[test]
+fn following_the_winner_does_not_change_the_bundle() {
+    let race = Race::new();
+    let placed = race.overtake(|loser| loser.place(&whole()));
+    let won = race.winner.row(&whole());
+    race.deliver();
+    placed.wait_result().unwrap();
+    assert_eq!(race.loser.row(&whole()), won);
+}
+
+#[test]
+fn place_succeeds_if_a_snapshot_skips_its_entry() {
+    let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
+    let leader = start(Channel::join(cluster.clone(), name("leader")));
+    wait_until_leader(&leader);
+    let lagging = start(Channel::guest(
+        gated(&cluster, clock, &gate),
+        name("lagging"),
+    ));
+
+    let closed = gate.lock();
+    leader.place(&whole()).wait_result().unwrap();
+    let won = leader.status().next;
+    let placed = lagging.place(&whole());
+    until(|| leader.status().next > won);
+    compact(&cluster, &leader);
+    assert!(placed.get().is_none());
+    drop(closed);
+    let fence = placed.wait_result().unwrap().fence;
+    assert_eq!(fence, Some(here(&leader, 0).fence()));
 }
 
 #[test]
@@ -147,13 +189,12 @@ fn following_the_winner_does_not_extend_the_timeout() {
             Some(timeout) => loser.on(&whole()).within(timeout).place(),
             None => loser.place(&whole()),
         });
+        // The bundle is free again, so the loser makes a second attempt, which never arrives.
+        race.winner.unload(&whole()).wait_result().unwrap();
         let elapsed = Duration::from_millis(100);
         race.clock.advance(elapsed);
-        race.deliver(true);
-        // The loser asks the winner whether it serves the bundle, and that question is held.
-        until(|| {
-            placed.get().is_some() || race.slow_log.faults.0.lock().iter().flatten().count() > 0
-        });
+        race.deliver_and_keep_holding();
+        until(|| placed.get().is_some() || race.holds_a_change());
         assert_eq!(placed.get(), None);
         race.clock
             .advance(within.unwrap_or(Config::default().command_limit) - elapsed);

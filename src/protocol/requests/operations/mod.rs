@@ -60,6 +60,9 @@ struct Operation {
     /// reflect the operation.
     accepted: bool,
     tickets: Tickets,
+    /// Those of `tickets` that belong to a [`place`](super::placing). Other commands can share the
+    /// operation, and must still fail if its entry is rejected.
+    places: Tickets,
     /// Whether `Operations::check` has run for this operation at least once.
     is_checked: bool,
     /// Whether the operation joined a change that was already in the log, and so does not know how
@@ -213,6 +216,7 @@ impl Operations {
             subject,
             accepted,
             tickets: Tickets::default(),
+            places: Tickets::default(),
             is_checked: false,
             joined_late: false,
             is_forced: false,
@@ -220,6 +224,19 @@ impl Operations {
             finishing: None,
         };
         self.all.insert(id, operation);
+        id
+    }
+
+    /// Returns an operation that waits for another broker's change to reach `goal`. This broker
+    /// must have just read that change, because the operation does not count as joining late.
+    pub(crate) fn follow(&mut self, bundle: &BundleId, goal: Goal) -> OperationId {
+        if let Some(id) = self.find_for_bundle(bundle, &goal) {
+            return id;
+        }
+        let id = self.add(Subject::Bundle(bundle.clone(), goal), true);
+        if let Some(operation) = self.all.get_mut(&id) {
+            operation.is_checked = true;
+        }
         id
     }
 
@@ -258,12 +275,34 @@ impl Operations {
         }
     }
 
+    /// Adds a `place` to the requests that wait for the operation `id`.
+    pub(crate) fn join_as_place(&mut self, id: OperationId, ticket: Ticket) {
+        self.join(id, ticket);
+        if let Some(operation) = self.all.get_mut(&id) {
+            operation.places.insert(ticket);
+        }
+    }
+
+    /// Removes each `place` from the requests that wait for the operation `id`, without answering
+    /// it. Returns their tickets.
+    pub(crate) fn take_places(&mut self, id: OperationId) -> Vec<Ticket> {
+        let mut places = Vec::new();
+        if let Some(operation) = self.all.get(&id) {
+            operation.places.for_each(|ticket| places.push(ticket));
+        }
+        for ticket in &places {
+            self.leave(*ticket);
+        }
+        places
+    }
+
     /// Removes a waiting request, and returns its subject. Its operation continues, unless that
     /// must still append changes or only waits for the bundle to be served.
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
         let id = self.by_ticket.remove(&ticket)?;
         let operation = self.all.get_mut(&id)?;
         operation.tickets.remove(ticket);
+        operation.places.remove(ticket);
         let subject = operation.subject.clone();
         if self.steered.contains_key(&id) || matches!(subject, Subject::Bundle(_, Goal::Served)) {
             self.remove(id);

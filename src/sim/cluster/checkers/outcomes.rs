@@ -67,7 +67,7 @@ impl TrackedCommand {
         };
         let request = match request {
             Ask::Request(request) => request,
-            Ask::Intervene { .. } | Ask::ReportTask { .. } => return None,
+            Ask::Place(_) | Ask::Intervene { .. } | Ask::ReportTask { .. } => return None,
             Ask::Merge(Merge { bundle, .. }) | Ask::MoveAway { bundle, .. } => {
                 let ticket = *ticket;
                 let target = CommandTarget::Bundle(bundle.clone());
