@@ -7,9 +7,7 @@
 //!
 //! Short-lived bundles keep arriving, and can be gone before any report lists them. So the count of
 //! omitted bundles is capped at the broker's growth: its current number of bundles minus the
-//! higher number that its session had in the last two rounds. Comparing with only the previous
-//! round could exclude the broker in every other round, and `avg` acts only on an imbalance that it
-//! sees in consecutive rounds.
+//! highest number that its session had in the last [`ROUNDS_KEPT`] rounds.
 //!
 //! A broker that really is empty gets every new bundle, and the balancer must still fill it. So a
 //! broker is excluded only if the count also exceeds half of the average number of bundles per
@@ -18,23 +16,28 @@
 //! # Limits
 //!
 //! - A broker that normally has less than that half, such as one of a small service, can seem empty.
-//! - A broker that loses most of its bundles and gets others within two rounds can seem empty,
+//! - A broker that loses most of its bundles and gets others within those rounds can seem empty,
 //!   until its report lists them.
 
 use crate::balance::LoadView;
 use crate::ids::{Holder, Position};
 use crate::table::Table;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+
+/// For how many rounds the leader remembers the number of each session's bundles.
+///
+/// By default, `avg` acts on a moderate imbalance only after eight consecutive rounds, and starts
+/// counting again if a broker is excluded. With a longer memory than that, waves of short-lived
+/// bundles leave it enough rounds, whatever their period.
+const ROUNDS_KEPT: usize = 10;
 
 /// What a leader remembers of the earlier rounds of its term, to recognise arrivals.
 #[derive(Debug)]
 pub(super) struct EarlierRounds {
     /// The table's next position at the previous round.
     position: Position,
-    /// How many bundles each session held in the previous round.
-    held: BTreeMap<Holder, usize>,
-    /// How many bundles each session held in the round before the previous one.
-    held_before: BTreeMap<Holder, usize>,
+    /// How many bundles each session held in each of the last rounds, newest first.
+    held: VecDeque<BTreeMap<Holder, usize>>,
 }
 
 impl EarlierRounds {
@@ -42,16 +45,18 @@ impl EarlierRounds {
     /// read `table`. `earlier` is `None` in the first round of a term.
     pub(super) fn with_round(earlier: Option<Self>, table: &Table) -> Self {
         let count = |holder: &Holder| (holder.clone(), table.held_by(holder).count());
+        let mut held = earlier.map(|it| it.held).unwrap_or_default();
+        held.push_front(table.holders().map(count).collect());
+        held.truncate(ROUNDS_KEPT);
         Self {
             position: table.next(),
-            held: table.holders().map(count).collect(),
-            held_before: earlier.map(|it| it.held).unwrap_or_default(),
+            held,
         }
     }
 
     fn most_held(&self, holder: &Holder) -> usize {
-        let most = self.held.get(holder).max(self.held_before.get(holder));
-        most.copied().unwrap_or(0)
+        let counts = self.held.iter().filter_map(|round| round.get(holder));
+        counts.max().copied().unwrap_or(0)
     }
 }
 

@@ -55,7 +55,7 @@ fn broker_whose_bundles_have_just_arrived_does_not_seem_empty() {
 }
 
 #[test]
-fn broker_that_is_refilled_minutes_after_a_deletion_does_not_seem_empty() {
+fn broker_that_is_refilled_ten_minutes_after_a_deletion_does_not_seem_empty() {
     let owners = NAMES.repeat(8);
     let mut cluster = owned_by(&NAMES, &owners);
     let mut balancer = LeaderBalancer::from(Strategy::Payback);
@@ -65,7 +65,7 @@ fn broker_that_is_refilled_minutes_after_a_deletion_does_not_seem_empty() {
         expected: None,
     };
     answer(&mut cluster, "c", delete);
-    for _ in 0..2 {
+    for _ in 0..10 {
         cluster.advance(seconds(61)).unwrap();
         round(&mut cluster, &mut balancer, reports(&[], &NAMES));
     }
@@ -120,18 +120,16 @@ fn empty_broker_that_gets_short_lived_bundles_is_filled() {
     }
 }
 
-/// Broker `a` has twelve busy bundles. Before every round whose number is a multiple of `period`,
-/// each broker gets 16 idle bundles, which no report lists and which are deleted after the round.
-fn assert_balances_beside_short_lived_bundles(period: usize) {
-    let owners = ["a"; 12];
-    let mut cluster = owned_by(&NAMES, &owners);
+/// Runs twelve rounds of `avg` for the busy bundles of these `owners`, and returns whether it moves
+/// any. Before every round whose number is a multiple of `period`, each broker also gets 16 idle
+/// bundles, which no report lists and which are deleted after the round.
+fn balances_beside_short_lived_bundles(owners: &[&str], period: usize) -> bool {
+    let mut cluster = owned_by(&NAMES, owners);
     let mut balancer = LeaderBalancer::from(Strategy::Avg);
     round(&mut cluster, &mut balancer, Vec::new());
-    let mut moves = 0;
-    let mut left_out = Vec::new();
-    for index in 0..3 {
+    (0..12).any(|index| {
         cluster.advance(seconds(60)).unwrap();
-        let namespace = Namespace::new(format!("rooms/{index}")).unwrap();
+        let namespace = Namespace::new(&format!("rooms/{index}")).unwrap();
         let cuts = deedbook::Cuts::bundles(48).unwrap();
         let create = Request::CreateNamespace {
             namespace: namespace.clone(),
@@ -146,25 +144,30 @@ fn assert_balances_beside_short_lived_bundles(period: usize) {
             }
         }
         cluster.advance(seconds(1)).unwrap();
-        moves += round(&mut cluster, &mut balancer, reports(&owners, &NAMES));
-        left_out.push(balancer.last().unwrap().stale.len());
+        let moves = round(&mut cluster, &mut balancer, reports(owners, &NAMES));
+        // Only the first wave may be lasting load.
+        let left_out = &balancer.last().unwrap().stale;
+        assert!(index == 0 || left_out.is_empty(), "round {index}");
         let delete = Request::DeleteNamespace {
             namespace,
             expected: None,
         };
         answer(&mut cluster, "c", delete);
-    }
-    // Only the first wave may be lasting load. After it, `avg` needs two consecutive rounds.
-    assert_eq!(left_out[1..], [0, 0]);
-    assert!(moves > 0);
+        moves > 0
+    })
 }
 
 #[test]
 fn short_lived_bundles_do_not_stop_balancing() {
-    assert_balances_beside_short_lived_bundles(1);
+    assert!(balances_beside_short_lived_bundles(&["a"; 12], 1));
 }
 
+/// The brokers differ by 24 points, on which `avg` acts only after eight consecutive rounds.
 #[test]
 fn waves_of_short_lived_bundles_do_not_stop_balancing() {
-    assert_balances_beside_short_lived_bundles(2);
+    let owners = [["a"; 3], ["a"; 3], ["b"; 3], ["c"; 3]].concat();
+    for period in [2, 3, 5, 8, 11] {
+        let balances = balances_beside_short_lived_bundles(&owners, period);
+        assert!(balances, "a wave every {period} rounds");
+    }
 }
