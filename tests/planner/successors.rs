@@ -6,6 +6,7 @@ use deedbook::BundleId;
 use deedbook::internal::placement_for;
 use deedbook::planner::payback::{self, Places};
 use deedbook::planner::{Constrained, Constraints, Placement, Settings, Strategy};
+use std::collections::BTreeSet;
 
 /// Three brokers with 30 bundles and 15 points each, and some new ones. All have reported.
 fn with_new_brokers(placement: Box<dyn Placement>, count: u32) -> Cluster {
@@ -226,6 +227,28 @@ fn deploy_that_grows_the_cluster_uses_all_new_brokers() {
     }
 }
 
+/// The start of each new broker needs more CPU time than half of an old broker's bundles. That must
+/// not make it an old broker once it has reported its first bundles.
+#[test]
+fn deploy_that_grows_the_cluster_uses_new_brokers_that_are_still_starting() {
+    for strategy in BY_LOAD {
+        let bundles = (0..8 * 36).map(|n| (10.0, n % 8));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 8 + 12, 1, bundles);
+        let old = Vec::from_iter((0..8).map(node));
+        cluster.placement.observe_established(&old);
+        cluster.base_loads = (8..20).map(|new| (node(new), 280.0)).collect();
+        // One of them starts quickly, and could still be a successor.
+        cluster.base_loads.insert(node(13), 110.0);
+        cluster.report();
+        cluster.remove(0);
+        cluster.report();
+        let second = cluster.owned_by(&node(1));
+        cluster.remove(1);
+        let owners = BTreeSet::from_iter(second.iter().map(|it| &cluster.bundles[&it.0].1));
+        assert!(owners.len() > 1, "{strategy}: {owners:?}");
+    }
+}
+
 #[test]
 fn deploy_that_grows_each_zone_uses_all_new_brokers() {
     let mut cluster = with_new_brokers(with_places(Places::default().spread("zone")), 6);
@@ -316,5 +339,23 @@ fn takeovers_of_several_brokers_are_shared_by_all_empty_brokers() {
             }
         }
         assert_even(&cluster.loads()[4..], strategy.name());
+    }
+}
+
+/// Two new brokers are successors that have not reported yet, so only one is waiting.
+#[test]
+fn takeover_beside_filled_successors_keeps_the_bundles_together() {
+    for strategy in BY_LOAD {
+        let bundles = (0..90).map(|n| (if n % 3 == 2 { 12.0 } else { 9.0 }, n % 3));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 6, 1, bundles);
+        cluster.report();
+        let before = groups(&cluster);
+        (0..2).for_each(|old| cluster.remove(old));
+        cluster.capacities.remove(&node(2));
+        for (bundle, rate) in cluster.owned_by(&node(2)) {
+            cluster.placement.observe_takeover(&bundle);
+            cluster.place(bundle, rate);
+        }
+        assert_eq!(groups(&cluster), before, "{strategy}");
     }
 }

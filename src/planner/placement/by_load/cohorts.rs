@@ -10,8 +10,8 @@
 //! A successor must not leave other new brokers unused, so the bundles go by load in two cases:
 //!
 //! - The cluster has more new brokers than old ones. Both counts ignore the handovers since the
-//!   last reports, so that all brokers of a deploy come to the same result. Otherwise a broker with
-//!   a part of the first cohort could become the successor of the second one too.
+//!   last reports, so that brokers that leave together come to the same result. Otherwise a broker
+//!   with a part of the first cohort could become the successor of the second one too.
 //! - The owner has crashed, and there are several new brokers. Its bundles are unserved, and
 //!   several brokers open them sooner than one.
 //!
@@ -22,10 +22,13 @@
 //!   includes successors that have reported their load, the brokers of other services, and departed
 //!   brokers until their reports expire. If the new brokers never outnumber them, the surplus ones
 //!   wait for the balancer.
+//! - If old brokers leave one by one, later reports can make the cluster seem to have stopped
+//!   growing. The remaining cohorts then get successors, if any broker is still nearly empty.
 //! - An old broker that is nearly idle counts as new, so replacing all brokers at once can look like
 //!   growth, and go by load.
 //! - If a broker crashes while all are being replaced at once, each new broker gets a part of its
-//!   bundles. All but one then get a cohort too, and that one waits for the balancer.
+//!   bundles. All but one then get a cohort too, and that one waits for the balancer. A deploy that
+//!   kills its old brokers instead of closing them counts as a series of crashes.
 //! - If a large cluster grows by one broker, the errors of the estimates can outweigh that broker.
 //! - A round just before the first departure can give a new broker too much load to be a successor.
 //! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.
@@ -57,6 +60,8 @@ const OUTLIER_RATIO: f64 = 2.0;
 pub(super) struct Cohorts {
     /// The cohorts, in the order of their rows of [`Amounts`].
     all: Vec<Cohort>,
+    /// For each broker, the points of the bundles that its report lists.
+    listed: IdMap<BrokerId, f64>,
     /// For each broker, the sum of the parts that it has received from the cohorts of others.
     received: IdMap<BrokerId, Part>,
 }
@@ -72,10 +77,11 @@ pub(super) struct Cohort {
     moved: IdMap<BrokerId, Part>,
 }
 
+/// A number of bundles, and their load in points.
 #[derive(Clone, Copy, Debug, Default)]
-struct Part {
-    bundles: usize,
-    points: f64,
+pub(super) struct Part {
+    pub(super) bundles: usize,
+    pub(super) points: f64,
 }
 
 impl Cohorts {
@@ -101,12 +107,15 @@ impl Cohorts {
                 });
             }
         }
+        let listed = cohorts.iter().map(|it| (it.broker.clone(), it.points));
+        let listed = listed.collect();
         let mut points = Vec::from_iter(cohorts.iter().map(|it| it.points));
         points.sort_by(|a, b| b.total_cmp(a));
         let second = points.get(1).copied().unwrap_or(0.0);
         cohorts.retain(|it| it.points < OUTLIER_RATIO * second && it.is_whole(account(&it.broker)));
         Self {
             all: cohorts,
+            listed,
             received: IdMap::default(),
         }
     }
@@ -121,13 +130,14 @@ impl Cohorts {
         begun.map(|it| &it.broker)
     }
 
-    /// Returns whether a broker has less than half of the bundles and of the load of `cohort`,
-    /// apart from what it has received since the reports. Such a broker has not been filled yet.
-    pub(super) fn is_new(&self, broker: &BrokerId, account: &Account, cohort: &Cohort) -> bool {
-        let received = self.received.get(broker).copied().unwrap_or_default();
-        let bundles = account.bundles.saturating_sub(received.bundles) as f64;
-        let points = account.own_points() - received.points;
-        OUTLIER_RATIO * bundles < cohort.rows.len() as f64 && OUTLIER_RATIO * points < cohort.points
+    /// Returns the sum of the parts that `broker` has received since the reports.
+    pub(super) fn received_by(&self, broker: &BrokerId) -> Part {
+        self.received.get(broker).copied().unwrap_or_default()
+    }
+
+    /// Returns the points of the bundles that `broker` has reported, or has received since.
+    pub(super) fn points_on(&self, broker: &BrokerId) -> f64 {
+        self.listed.get(broker).copied().unwrap_or(0.0) + self.received_by(broker).points
     }
 
     /// Records that the bundle in `row` has moved to `broker` if `sign` is 1, or away from it if
@@ -176,6 +186,12 @@ impl Cohort {
             && account.own_points() - part.points < EMPTY_SHARE * self.points
     }
 
+    /// Returns whether the cohort has more than twice the bundles and the load of `other`.
+    pub(super) fn far_exceeds(&self, other: Part) -> bool {
+        OUTLIER_RATIO * (other.bundles as f64) < self.rows.len() as f64
+            && OUTLIER_RATIO * other.points < self.points
+    }
+
     /// Returns a rendezvous hash of the cohort's broker and `broker`, which breaks ties between
     /// equally good successors.
     pub(super) fn affinity(&self, broker: &BrokerId) -> u64 {
@@ -192,7 +208,8 @@ impl Cohort {
         (omitted as f64) < EMPTY_SHARE * self.rows.len() as f64
     }
 
-    fn part_on(&self, broker: &BrokerId) -> Part {
+    /// Returns the part of the cohort that `broker` has received.
+    pub(super) fn part_on(&self, broker: &BrokerId) -> Part {
         self.moved.get(broker).copied().unwrap_or_default()
     }
 }

@@ -7,7 +7,7 @@
 //! twice. A takeover in that time gives it less than its share.
 
 use super::account::{Account, EMPTY_SHARE, Phase};
-use super::cohorts::{Cohort, Cohorts};
+use super::cohorts::{Cohort, Cohorts, Part};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::Traffic;
 use crate::planner::common::model::{Activity, Amounts, Dimension, Report, Scoring};
@@ -135,18 +135,48 @@ impl Ledger {
         pool: impl Iterator<Item = &'a BrokerId>,
     ) -> bool {
         let cohorts = &self.cohorts;
-        let new = pool.filter(|broker| cohorts.is_new(broker, self.account(broker), cohort));
+        let is_takeover = self.takeover.as_ref() == Some(bundle);
+        let new = pool.filter(|broker| {
+            // The brokers of a deploy must agree, however many handovers each has seen. The leader
+            // decides a takeover alone, so a successor that has just been filled is not new then.
+            let ignored = if is_takeover {
+                cohort.part_on(broker)
+            } else {
+                cohorts.received_by(broker)
+            };
+            cohort.far_exceeds(self.load_without(broker, ignored))
+        });
         let new = BTreeSet::from_iter(new);
         if new.len() <= 1 {
             return false;
         }
-        if self.takeover.as_ref() == Some(bundle) {
+        if is_takeover {
             return true;
         }
         // A broker that has handed over its cohort and restarted is both old and new.
         let others = self.accounts.known.keys().filter(|it| !new.contains(it));
         let old = BTreeSet::from_iter(others.chain(cohorts.handing_over()));
         new.len() > old.len()
+    }
+
+    /// Returns what a broker has besides the `ignored` bundles. While the broker may be starting,
+    /// only the load of its bundles counts, because its other usage will not last.
+    fn load_without(&self, broker: &BrokerId, ignored: Part) -> Part {
+        let account = self.account(broker);
+        let points = if self.may_be_starting(broker) {
+            self.cohorts.points_on(broker)
+        } else {
+            account.own_points()
+        };
+        Part {
+            bundles: account.bundles.saturating_sub(ignored.bundles),
+            points: points - ignored.points,
+        }
+    }
+
+    fn may_be_starting(&self, broker: &BrokerId) -> bool {
+        let established = self.established.as_ref();
+        established.is_some_and(|it| !it.contains(broker))
     }
 
     /// Returns a bundle's reported load in each dimension, or the load of the average bundle if no
@@ -317,13 +347,12 @@ impl Ledger {
             let sums: Vec<f64> = reports.iter().map(sum).collect();
             let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
             for ((report, sum), is_settled) in reports.iter().zip(sums).zip(&settled) {
+                let may_be_starting = self.may_be_starting(report.id);
                 let Some(account) = self.accounts.reported(report.id).filter(|_| typical > 0.0)
                 else {
                     continue;
                 };
                 let is_nearly_empty = sum < EMPTY_SHARE * typical * account.size;
-                let established = self.established.as_ref();
-                let may_be_starting = established.is_some_and(|it| !it.contains(report.id));
                 let phase = match (is_nearly_empty, is_settled) {
                     (true, true) if may_be_starting => Phase::Starting,
                     (true, _) => Phase::NearlyEmpty,
