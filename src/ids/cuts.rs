@@ -36,8 +36,7 @@ impl Cuts {
 
     /// Returns the boundaries of a namespace with `count` bundles of equal width, in the form that
     /// `ensure_namespace` takes. A count below 2 gives `None`, which stands for a single bundle.
-    /// A namespace can be created with at most 65,536.
-    /// `ensure_namespace` refuses any larger count.
+    /// Commands refuse to create a namespace with more than 65,536 bundles.
     #[must_use]
     pub fn bundles(count: u32) -> Option<Self> {
         Self::even(KeyRange::FULL, count)

@@ -20,7 +20,8 @@ pub trait View {
     /// Returns the bundles whose keys overlap those of `bundle`, in key order, and at most
     /// [`COVERING_MAX`] of them. `Deleted` bundles hold no keys.
     fn covering(&self, bundle: &BundleId) -> Vec<BundleId>;
-    /// All rows of a namespace.
+    /// Returns all rows of a namespace, including those of `Deleted` bundles. A table returns them
+    /// in key order.
     fn rows_of<'a>(
         &'a self,
         namespace: &Namespace,
