@@ -152,7 +152,8 @@ pub use pulsar::reports;
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-/// Runs the examples of the manual as doctests.
+/// Runs the examples of some pages of the manual as doctests. Pages whose programs need other
+/// crates are left out.
 #[cfg(doctest)]
 mod manual {
     #[doc = include_str!("../docs/embedding.md")]

@@ -53,8 +53,9 @@ impl LockId {
     }
 }
 
-/// A reader-writer lock that a thread may lock again for reading while it already holds the lock.
-/// If locking again would deadlock, the thread panics instead, which releases the lock.
+/// A reader-writer lock that a thread may lock again for reading while it already holds a read
+/// lock. A thread that tries to read while it holds the write lock panics instead of deadlocking,
+/// which releases the lock. `write` has no such check.
 #[derive(Debug)]
 pub(crate) struct ReentrantLock<T>(RwLock<T>);
 

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) pairs: Vec<Pair>,
-    /// Descriptions of the values that the file refers to but does not contain.
+    /// A message for each setting or source of settings that the file refers to but does not
+    /// contain, such as an environment variable or a missing ConfigMap.
     pub(super) unread: BTreeSet<String>,
 }
 

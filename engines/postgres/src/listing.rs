@@ -23,8 +23,8 @@ pub(crate) struct Listing {
     pub(crate) recovery: Option<Lease>,
     /// The longest TTL of the sessions that look dead by the server's clock.
     pub(crate) overdue: Option<Duration>,
-    /// A checksum that detects changes of the member list: the sum of the rows' hashes, which cover
-    /// everything but the heartbeat counts.
+    /// A checksum that detects changes of the member list: the sum of the hashes of each row's
+    /// `kind`, `token` and `overdue` columns. Heartbeats alone do not change it.
     digest: i128,
 }
 

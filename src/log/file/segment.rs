@@ -36,7 +36,8 @@ pub(super) struct SegmentReader {
     path: PathBuf,
     header: Header,
     dictionary: Dictionary,
-    /// A reused buffer for replayed entries.
+    /// The buffer that collects consecutive decoded entries, so that a replay can pass them on
+    /// together. It is reused for each frame.
     run: Run,
     buffer: Vec<u8>,
     /// The file offset at which `buffer` begins.

@@ -41,8 +41,9 @@ impl Plan {
         }
     }
 
-    /// Records in the plan that the bundle of `unload` stays on its broker, because the rule
-    /// `barred` leaves it no destination.
+    /// Records in the plan that the bundle of `unload` stays on its broker, because it has no legal
+    /// destination. `barred` is the reason to report, although different rules may bar different
+    /// brokers.
     fn keep(&mut self, unload: Unload, barred: DenyReason) {
         let leaves = |from: &BrokerId| self.moves.iter().any(|moving| moving.from == *from);
         let others = !leaves(&unload.from);

@@ -69,8 +69,9 @@ pub(crate) struct Appends {
     /// The bundles for which a notice is being appended. Each has at most one in flight, so that
     /// its notices keep their order.
     notices: IdMap<BundleId, ()>,
-    /// The namespaces whose final removal is being appended, and the signals that are being set or
-    /// cleared.
+    /// The namespaces for which an entry is being appended: either the namespace's final removal,
+    /// or an entry that sets or clears a signal, which is stored as a namespace. Each has at most
+    /// one such entry in flight.
     namespaces: IdMap<Namespace, ()>,
     /// The bundles for which a request from [`exempt_from_blame`](Self::exempt_from_blame) is being
     /// appended. Each has at most one in flight.

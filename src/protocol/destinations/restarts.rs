@@ -30,8 +30,9 @@ pub(crate) struct Restarts {
     /// The sessions that have appeared within the last `Config::restart_wait_max`.
     arrivals: BTreeMap<SessionToken, Arrival>,
     newest_session: Option<SessionToken>,
-    /// The bundles that this member has asked the leader to assign at once, since the last member
-    /// list.
+    /// The bundles that this broker has asked the leader to assign without waiting for more brokers
+    /// to join, because a lookup needs them. The set prevents repeated requests, and is cleared
+    /// with each member list, which may name a new leader.
     requested: BTreeSet<BundleId>,
 }
 

@@ -368,7 +368,8 @@ impl<'a> Cleanup<'a> {
     }
 
     /// Takes the next step in deleting a namespace. Appends its final removal if all its bundles
-    /// are `Free` or `Deleted`, and otherwise unloads the bundles that are `Owned`.
+    /// are `Free` or `Deleted`, and otherwise unloads the bundles that are `Owned`. The bundles of
+    /// a signal's namespace are freed directly instead, because no broker would release them.
     fn end_namespace(&mut self, namespace: Namespace) {
         let view = self.view;
         let mut rows = view.table.stored().rows_in(&namespace, None);

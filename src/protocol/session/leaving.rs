@@ -47,7 +47,8 @@ pub(crate) enum DrainCheck {
     /// The broker waits for an empty entry that was already in flight. That entry may precede the
     /// drain, so another must follow.
     EarlierMarker,
-    /// The broker waits to read back an empty entry, after which it has read the log far enough.
+    /// The broker has appended an empty entry, and waits to read it back. By then it has read every
+    /// drain that the log recorded before that entry.
     Marker,
     /// The broker waits for the member list with this request number, or a later one.
     List(u64),

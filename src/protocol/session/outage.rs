@@ -29,8 +29,9 @@ pub(crate) struct Outage {
     ended_at: Option<Tick>,
     /// The holders whose process this broker has seen exit.
     pub(crate) witnessed_exits: BTreeSet<SessionToken>,
-    /// The dead sessions whose takeover need not wait for a reconnect: some broker has reported
-    /// their exit in the log, or no outage explains their end.
+    /// The dead sessions whose bundles may be taken over without the wait that lets an owner
+    /// reconnect after a registry outage. Either some broker has reported in the log that the
+    /// session's process exited, or no outage explains why the session ended.
     gone: BTreeSet<SessionToken>,
     /// The sessions in the last member list that contained this broker's own session.
     peers: BTreeSet<SessionToken>,

@@ -162,8 +162,9 @@ impl LoadTopics {
         Ok(brokers.entry(broker).or_default())
     }
 
-    /// Returns the last message rate that each broker has published, in messages per second, even
-    /// if the broker has since withdrawn its load.
+    /// Returns the last known message rate of each broker, in messages per second, even if the
+    /// broker has since withdrawn its load. The rate is the total that the broker has published or,
+    /// without a total, the sum over its published bundles.
     #[doc(hidden)]
     #[must_use]
     pub fn message_rates(&self) -> BTreeMap<BrokerId, f64> {

@@ -51,8 +51,9 @@ impl Moves {
         *self = Self::default();
     }
 
-    /// Returns how the bundle's unfinished move, unload, split or merge began, or `None` if no such
-    /// beginning was read.
+    /// Returns how the bundle's unfinished move, unload, split or merge began, or `None` if none of
+    /// its steps was read. If the first step was not read, the earliest step that was read counts
+    /// as the beginning.
     pub(crate) fn begun(&self, bundle: &BundleId) -> Option<&StartedMove> {
         self.in_flight.get(bundle)
     }

@@ -15,7 +15,8 @@ const NAMES_MAX: usize = 3;
 /// The bundles that one rule keeps in place.
 #[derive(Debug, Default)]
 struct Group {
-    /// The owners of the bundles, with the hottest first.
+    /// The names of the brokers on which the group's rule keeps bundles, with the highest score
+    /// first.
     brokers: Vec<String>,
     bundles: usize,
     texts: Vec<String>,

@@ -107,8 +107,9 @@ impl<'a> Report<'a> {
         self.cpu_by_bundle.is_none() || name != MEASURED_METRIC
     }
 
-    /// Whether the report has enough data to score its broker. A broker that owns bundles and
-    /// reports none of the metrics of the others would seem empty.
+    /// Whether the report has enough data to score its broker. If `dimensions` include metrics of
+    /// the application, a broker that owns bundles must report at least one of those metrics, or it
+    /// would seem empty. Without such metrics, the usage of any one dimension is enough.
     pub(in crate::planner) fn is_usable(&self, dimensions: &[Dimension]) -> bool {
         let is_known = |dimension: &Dimension| dimension.usage(self).is_some();
         let metrics = || {

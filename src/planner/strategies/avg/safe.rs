@@ -240,8 +240,9 @@ impl<'a> Round<'a> {
     }
 
     /// After a pair's moves, makes the broker that is further from the target score `level`
-    /// available for another pair, unless both are close enough. That broker keeps its rank, so
-    /// that no broker both sheds and receives.
+    /// available for another pair, unless both are close enough, or that broker sheds and has
+    /// already had `PARTNERS_MAX` partners. The broker keeps its rank, so that no broker both sheds
+    /// and receives.
     fn free_again(&mut self, mut pair: Pair<'a>, index: usize, level: f64) {
         pair.hot.partners += 1;
         pair.cold.partners += 1;

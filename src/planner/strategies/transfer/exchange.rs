@@ -51,8 +51,9 @@ impl<'a, 'c> Exchange<'a, 'c> {
         }
     }
 
-    /// Chooses bundles in the order of the report. Returns the load that moves; `None` if no bundle
-    /// does.
+    /// Chooses the bundles that the source broker sheds, in the order in which its load report
+    /// lists its top bundles, and adds them to `draft`. Returns the load that moves, or `None` if
+    /// no traffic moves.
     ///
     /// Stops at the first bundle that is too big, unless swapping it for some of the receiver's
     /// bundles makes it fit. The last bundle of the report stays.

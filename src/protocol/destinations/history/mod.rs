@@ -77,8 +77,9 @@ impl MemberHistory {
         &self.turnover
     }
 
-    /// Returns the time at which a broker's current session began, if the broker's name was not
-    /// recently a member before that. Returns `None` for any other broker.
+    /// Returns the time at which this broker saw `broker` arrive in a cluster that had bundles, if
+    /// that name was not recently a member before. Returns `None` for any other broker, including
+    /// one whose arrival was not observed.
     pub(crate) fn new_since(&self, broker: &BrokerId) -> Option<Tick> {
         let sessions = self.brokers.get(broker)?;
         (sessions.start == Some(Start::New)).then_some(sessions.since)

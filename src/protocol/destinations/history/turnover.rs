@@ -19,7 +19,8 @@ pub(crate) struct Turnover {
     /// restart. A step begins with the first departure after a broker has registered, and can stop
     /// several brokers. The time before that first departure is included.
     restart_gap: Option<Duration>,
-    /// Whether the log has shown a session of this broker.
+    /// Whether this broker has read a session of its own in the log. Any further session of its own
+    /// then counts as a restart.
     has_joined: bool,
     /// The time at which the log last showed a further session of this broker. No member list shows
     /// a broker its own departure.

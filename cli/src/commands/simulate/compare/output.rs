@@ -139,7 +139,9 @@ impl Compared {
         self.measures.len() < MEASURES.len() || is_in_summary(measure.name)
     }
 
-    /// Returns whether any run moved more than 100 % of the traffic.
+    /// Returns whether the moves of any run add up to more than 100 % of the traffic, which is
+    /// possible because a bundle counts again each time it moves. The output then explains this in
+    /// a note.
     pub(super) fn moved_often(&self) -> bool {
         let figures = self.variants.iter().flat_map(|variant| &variant.measures);
         figures
