@@ -126,7 +126,7 @@ impl Requests<'_> {
 
     /// Handles the outcome of an operation's entry. If it was accepted, the bundle's row shows when
     /// the operation is complete. Otherwise the operation fails, and lookups that waited for it
-    /// continue. So does a [`place`](placing) that has lost a race.
+    /// continue. A [`place`](placing) that has lost a race continues too.
     pub(crate) fn on_entry(&mut self, id: OperationId, resolution: &Resolution) {
         let view = self.view;
         let operations = &mut *self.operations;
@@ -172,7 +172,9 @@ impl Requests<'_> {
         };
         self.operations.finish(self.output, id, &answer);
         for ticket in places {
-            self.continue_place(ticket, &bundle, resolution);
+            if !self.continue_place(ticket, &bundle, resolution) {
+                self.output.answer_command(ticket, answer.clone());
+            }
         }
     }
 

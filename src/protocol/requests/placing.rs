@@ -2,11 +2,14 @@
 //!
 //! Brokers that start together all place the same bundles, and the log accepts only the first
 //! assignment of each. The other brokers then wait for that assignment, as if it were their own.
+//!
+//! They do not probe an owner whose session is alive. So if a broker reads the log late, its `place`
+//! can succeed although the owner has crashed since, and only its lease is left.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::appends::Resolution;
 use crate::protocol::appends::lane::OperationId;
-use crate::protocol::io::answer::{Answer, Refused};
+use crate::protocol::io::answer::Refused;
 use crate::protocol::io::{Action, Ticket};
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::goal::Goal;
@@ -22,32 +25,40 @@ impl Requests<'_> {
     }
 
     /// Continues a `place` whose entry was stale, or was skipped by a jump to a snapshot. The
-    /// request keeps its deadline.
+    /// request keeps its deadline. Returns `false` if it cannot continue, and must fail.
     pub(super) fn continue_place(
         &mut self,
         ticket: Ticket,
         bundle: &BundleId,
         resolution: &Resolution,
-    ) {
-        // A new `place` would probe the owner. A probe changes the bundle's version, so the
-        // winner's next command could conflict with it. A broker that has just read the winning
-        // assignment knows as much as the winner, and needs no probe.
-        if let (Resolution::Rejected(_), Some(broker)) = (resolution, self.chosen_broker(bundle)) {
-            let id = self.operations.follow(bundle, Goal::OwnedBy(broker));
-            return self.wait_for_any_owner(id, ticket);
+    ) -> bool {
+        let record = self.view.table.get(bundle).map(|row| &row.record);
+        if let Resolution::Skipped = resolution {
+            // The entry may have been accepted, and a second assignment would then undo an unload.
+            if record == Some(&Record::Free) {
+                return false;
+            }
+        } else if let Some(winner) = record.and_then(|record| self.live_winner(record)) {
+            // A new `place` would probe the owner. A probe changes the bundle's version, so the
+            // winner's next command could conflict with it.
+            let id = self.operations.follow(bundle, Goal::OwnedBy(winner));
+            self.wait_for_any_owner(id, ticket);
+            return true;
         }
-        let accepted = self.check_accepts_commands();
-        if let Err(refused) = accepted.and_then(|()| self.place(ticket, bundle)) {
-            self.output.answer_command(ticket, Answer::Refused(refused));
-        }
+        self.check_accepts_commands().is_ok() && self.place(ticket, bundle).is_ok()
     }
 
-    /// Returns the broker that owns a bundle, or that the bundle is being assigned to.
-    fn chosen_broker(&self, bundle: &BundleId) -> Option<BrokerId> {
-        match &self.view.table.get(bundle)?.record {
-            Record::Owned { owner } => Some(owner.broker.clone()),
+    /// Returns the broker that a bundle with this record is being assigned to, or its owner if a
+    /// current member list shows that owner's session.
+    fn live_winner(&self, record: &Record) -> Option<BrokerId> {
+        let members = &self.view.members;
+        match record {
             Record::Assigning { destination } => {
                 Destination::from_name(destination).broker().cloned()
+            }
+            Record::Owned { owner } if members.is_current() => {
+                let is_alive = members.list()?.is_alive(owner.session);
+                is_alive.then(|| owner.broker.clone())
             }
             _ => None,
         }

@@ -7,6 +7,7 @@ use deedbook::clock::ManualClock;
 use deedbook::log::{Append, AppendResult, EventLog};
 use deedbook::pending::{self, Completer, Pending};
 use deedbook::protocol::Config;
+use deedbook::state::Record;
 use deedbook::{Channel, Cluster, Cuts};
 use deedbook_test_support::fixtures::faulty_log::{Faults, FaultyLog};
 use parking_lot::Mutex;
@@ -179,6 +180,52 @@ fn place_succeeds_if_a_snapshot_skips_its_entry() {
     drop(closed);
     let fence = placed.wait_result().unwrap().fence;
     assert_eq!(fence, Some(here(&leader, 0).fence()));
+}
+
+#[test]
+fn place_whose_entry_a_snapshot_skips_does_not_undo_an_unload() {
+    let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
+    let leader = start(Channel::join(cluster.clone(), name("leader")));
+    wait_until_leader(&leader);
+    let lagging = gated(&cluster, clock, &gate);
+    let lagging = start(Channel::guest(lagging, name("lagging")));
+
+    let closed = gate.lock();
+    let placed = lagging.place(&whole());
+    until(|| !leader.owned().is_empty());
+    leader.unload(&whole()).wait_result().unwrap();
+    compact(&cluster, &leader);
+    drop(closed);
+    let error = placed.wait_result().unwrap_err();
+    assert!(matches!(error, CommandError::Superseded { .. }), "{error}");
+    assert_eq!(leader.row(&whole()).unwrap().record, Record::Free);
+}
+
+#[test]
+fn place_does_not_succeed_with_a_winner_whose_session_has_ended() {
+    let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
+    let slow_log = FaultyLog::new(cluster.log().clone(), DelayedAppends::default());
+    let slow = Cluster::on(slow_log.clone(), cluster.registry().clone(), clock.clone());
+    let winner = start(Channel::join(slow, name("winner")));
+    wait_until_leader(&winner);
+    let lagging = gated(&cluster, clock.clone(), &gate);
+    let lagging = start(Channel::guest(lagging, name("lagging")));
+
+    let closed = gate.lock();
+    winner.place(&whole()).wait_result().unwrap();
+    let row = winner.row(&whole()).unwrap();
+    // The winner writes nothing more, and no other broker can take the bundle over.
+    *slow_log.faults.0.lock() = Some(Vec::new());
+    drop(winner);
+    let session = row.record.holder().unwrap().session;
+    let _ = cluster.registry().close_session(session);
+    let placed = lagging.on(&whole()).within(Duration::from_secs(1)).place();
+    catch_up(&lagging);
+    drop(closed);
+    until(|| lagging.row(&whole()).as_ref() == Some(&row));
+    advance_until(&clock, &[&lagging], || placed.get().is_some());
+    let error = placed.wait_result().unwrap_err();
+    assert!(matches!(error, CommandError::TimedOut { .. }), "{error}");
 }
 
 #[test]

@@ -25,7 +25,8 @@
 //! - If old brokers leave one by one, later reports can make the cluster seem to have stopped
 //!   growing. The remaining cohorts then get successors, if any broker is still nearly empty.
 //! - An old broker that is nearly idle counts as new, so replacing all brokers at once can look like
-//!   growth, and go by load.
+//!   growth, and go by load. A successor whose only bundle costs far more than its traffic suggests
+//!   counts as new too.
 //! - If a broker crashes while all are being replaced at once, each new broker gets a part of its
 //!   bundles. All but one then get a cohort too, and that one waits for the balancer. A deploy that
 //!   kills its old brokers instead of closing them counts as a series of crashes.

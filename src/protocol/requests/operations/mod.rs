@@ -227,8 +227,8 @@ impl Operations {
         id
     }
 
-    /// Returns an operation that waits for another broker's change to reach `goal`. This broker
-    /// must have just read that change, because the operation does not count as joining late.
+    /// Returns an operation that waits for another broker's change to reach `goal`. A new
+    /// operation does not count as joining late, so it does not probe the owner.
     pub(crate) fn follow(&mut self, bundle: &BundleId, goal: Goal) -> OperationId {
         if let Some(id) = self.find_for_bundle(bundle, &goal) {
             return id;
