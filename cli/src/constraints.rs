@@ -89,7 +89,7 @@ impl Names {
     }
 
     /// Returns the brokers whose name or host matches the pattern `name`. Returns just `name` if it
-    /// is a plain name, or if nothing matches.
+    /// is a known broker or not a pattern, or if nothing matches.
     fn brokers_like(&self, name: &BrokerId) -> Vec<BrokerId> {
         let fits = |pattern: &Regex, broker: &BrokerId| {
             pattern.is_match(broker.as_str()) || pattern.is_match(host(broker))

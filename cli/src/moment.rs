@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 use std::str::FromStr;
 use std::time::Duration;
 
-/// A point in time in the past, parsed from a time or a duration that the user has typed.
+/// A point in time that the user has typed, either as a time or as a duration before now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment(pub(crate) UnixTime);
 

@@ -17,7 +17,7 @@ pub(super) trait TakeMode<T> {
     type Output;
 
     /// Returns whether a consumer can take without waiting, because an item or a batch is ready or
-    /// the queue is closed.
+    /// the queue accepts no further items.
     fn is_ready(state: &QueueState<T>) -> bool;
 
     /// Takes an item or a batch.

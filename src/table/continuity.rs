@@ -23,8 +23,8 @@ use crate::log::{Limits, Member, Payload, Replayed, TailItem};
 pub(super) struct Continuity {
     state: State,
     /// The position at which the log begins, if that is above position 1 and no snapshot was loaded
-    /// since. A record that refers to an earlier position proves that the log's first records were
-    /// lost.
+    /// since. It is set only if the log has membership records. A record that refers to an earlier
+    /// position proves that the log's first records were lost.
     start: Option<Position>,
 }
 

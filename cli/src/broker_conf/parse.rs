@@ -19,8 +19,8 @@ pub(super) struct Parsed {
     pub(super) unread: BTreeSet<String>,
 }
 
-/// Parses a broker's configuration in any of the supported formats, and returns all its keys with
-/// their values.
+/// Parses a broker's configuration in any of the supported formats, and returns its keys with their
+/// values. Load balancer keys whose values are placeholders are reported as unread instead.
 pub(super) fn parse(text: &str) -> Result<Parsed, String> {
     if text.len() > BYTES_MAX {
         return Err(format!("it is larger than {} MiB", BYTES_MAX >> 20));

@@ -33,11 +33,12 @@ struct Place {
     has_templates: bool,
 }
 
-/// Parses a YAML text, and returns all its keys with their values, however deeply they are nested.
+/// Parses a YAML text, and returns the keys and values that it has at any level of nesting.
 ///
 /// # Errors
 ///
-/// The text is not YAML, or gives a load balancer setting two values.
+/// The text is not YAML, is nested too deeply, is too large once its aliases are expanded, or gives
+/// a load balancer setting two values.
 pub(super) fn settings(text: &str) -> Result<Found, String> {
     let tree = Tree::parse(text)?;
     let config_maps = tree.ids().filter_map(|id| {

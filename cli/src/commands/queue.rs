@@ -264,7 +264,7 @@ impl Experiment {
 }
 
 /// Returns the queue sizes that Apache Pulsar has published for a run with the same rate and number
-/// of partitions, or `None` if there are none.
+/// of partitions, or `None` if there are none, or if `what` is not `RATE`.
 fn published(what: &str, setup: &Setup) -> Option<Published> {
     let rate = setup.rate_per_s.filter(|_| what == RATE)?;
     let (_, size, partitions) = PUBLISHED

@@ -219,8 +219,8 @@ pub(super) fn is_single_series(head: &[u8]) -> bool {
 }
 
 /// Returns the header: the row above the data that labels the most values of `model`, a typical row
-/// of data. If another row of labels that names the shards follows it, returns the last such row
-/// instead.
+/// of data. If the table has a column for each shard, and further rows of labels follow that row,
+/// returns the last such row instead.
 fn header_row<'a>(rows: &'a [Row], model: &Row) -> Option<&'a Row> {
     let above = rows.iter().take_while(|row| !row.resembles(model));
     let header = above

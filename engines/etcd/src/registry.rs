@@ -343,7 +343,8 @@ impl EtcdRegistry {
     }
 
     /// Writes the end of the expired sessions in `found` to the log, unless another process is
-    /// already doing so.
+    /// already doing so. One call writes the first record, and then at most
+    /// `EXPIRIES_IN_FLIGHT_MAX` more.
     async fn record_expiries(&self, found: &MemberKeys) -> Result<(), Fault> {
         let record_lease = OnceCell::new();
         let mut records = Vec::new();

@@ -242,8 +242,9 @@ impl CoolDowns {
         }
     }
 
-    /// Records which worker owns each partition in this round, and returns the partitions that must
-    /// not move because they are still in their cool-down.
+    /// Records which worker owns each partition of the jobs that have traffic, and returns the
+    /// partitions that must not move because they are still in their cool-down. A change in the
+    /// list of workers ends all cool-downs.
     pub(super) fn update(
         &mut self,
         now: Tick,

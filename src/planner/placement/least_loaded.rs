@@ -87,7 +87,8 @@ impl LeastLoaded {
     }
 
     /// Returns a broker's load by this placement's measure, or `None` if its report has no valid
-    /// value for that measure. Resource usage is smoothed with the broker's earlier reports.
+    /// value for that measure. With `Measure::Usage`, the load is smoothed with the broker's
+    /// earlier reports, unless the broker has no bundles or no messages.
     fn load(&mut self, broker: &BrokerId, broker_load: &BrokerLoad) -> Option<f64> {
         match self.measure {
             Measure::Usage(config) => {

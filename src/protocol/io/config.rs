@@ -231,7 +231,8 @@ impl Config {
 
     /// Returns how long a bundle waits for the next attempt to open it, after `attempts` failed
     /// ones. The second attempt follows at once, because one broken broker is the common case. The
-    /// longest backoff ends before the leader would reassign the bundle.
+    /// longest backoff ends before the leader would reassign the bundle, provided that
+    /// `retry_interval` is shorter than `in_flight_limit`.
     pub(crate) fn backoff(&self, attempts: u32) -> Duration {
         let retry = self.retry_interval;
         let longest = (self.in_flight_limit / 2).clamp(retry, retry.saturating_mul(20));

@@ -90,7 +90,7 @@ impl Machine {
 
     /// Brings the shared state about drains up to date: sets the signal that this broker's drain
     /// has ended, sets or clears its standby signal, and marks the sessions that its commands
-    /// drain.
+    /// drain. Does nothing until the broker has caught up with the log.
     pub(super) fn announce_drains(&mut self) {
         let view = &mut self.view;
         if !view.caught_up {

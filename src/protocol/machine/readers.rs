@@ -212,7 +212,7 @@ impl Protocol {
     }
 
     /// Checks that this broker can be drained: other brokers must be allowed to take all its
-    /// bundles.
+    /// bundles that need an owner.
     pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {
         let view = &self.machine.view;
         drain::check_destinations(&self.machine.destinations, view, &view.me)

@@ -153,7 +153,7 @@ impl<'a> Transition<'a> {
     }
 
     /// Classifies a change that keeps the bundle's owner, `from`, as the start or the end of an
-    /// offer or a probe.
+    /// offer, a merge offer or a probe.
     fn decode_offer(
         bundle: &BundleId,
         from: &'a BrokerId,

@@ -132,8 +132,8 @@ const fn is_damage(flaw: &table::Error) -> bool {
     )
 }
 
-/// Verifies a log in files by reading every byte of every file, and returns the report. Shows a
-/// progress bar meanwhile.
+/// Verifies a log in files by reading all its segments and snapshots, and returns the report. Shows
+/// a progress bar meanwhile.
 pub(super) fn verify(storage: &dyn Storage, path: &Path) -> Result<inspect::Report, Error> {
     let mut verification = inspect::Verification::begin(storage)?;
     let tracker = Tracker::bytes(verification.bytes());

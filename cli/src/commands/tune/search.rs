@@ -232,7 +232,7 @@ impl<'a> Search<'a> {
     }
 
     /// Runs each variant with each of `seeds` for `rounds` rounds, and applies `measure` to the
-    /// runs that complete. Returns a list of results for each variant, in the order of the seeds.
+    /// runs that complete. Returns a list of results for each variant, sorted by seed.
     fn run_variants<T: Clone + Send>(
         &self,
         loaded: &Loaded,

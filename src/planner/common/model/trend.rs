@@ -134,7 +134,8 @@ impl Trend {
 }
 
 /// Returns the growth factor that nearly all `factors` share: the largest rise or fall that at most
-/// `exceptions` of them fail to reach. Returns 1 if they do not agree on a direction.
+/// `exceptions` of them fail to reach. Returns 1 if they do not agree on a direction, or if there
+/// are fewer than two.
 fn shared_by_all_but(exceptions: usize, factors: impl Iterator<Item = f64>) -> f64 {
     let mut factors: Vec<_> = factors.collect();
     factors.sort_by(f64::total_cmp);

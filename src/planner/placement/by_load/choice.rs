@@ -82,8 +82,8 @@ impl<'a> Choice<'a> {
     }
 
     /// Returns the *successor* of the broker that reported the bundle: the candidate that takes
-    /// over all that broker's bundles. Returns `None` if that broker can keep the bundle, or if its
-    /// [cohort](super::cohorts) must be divided.
+    /// over all that broker's bundles. Returns `None` if that broker can keep the bundle, if no
+    /// candidate is suitable, or if the broker's [cohort](super::cohorts) must be divided.
     fn successor<'p>(
         &self,
         all: &[Candidate<'a>],

@@ -180,7 +180,7 @@ impl Ledger {
     }
 
     /// Returns a bundle's reported load in each dimension, or the load of the average bundle if no
-    /// report has listed it.
+    /// reported load is remembered for it.
     pub(in crate::planner) fn reported(&self, bundle: &BundleId) -> &[f64] {
         self.loads
             .reported(self.bundles.get(bundle).unwrap_or(&UNKNOWN))

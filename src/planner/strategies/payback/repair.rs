@@ -59,8 +59,9 @@ impl<'a> Round<'a> {
         self.model.steps.len() > before
     }
 
-    /// Returns the indexes of the brokers whose domain, such as their zone, has at least two fewer
-    /// bundles of `namespace` than the domain of `from`. The sparsest domain comes first.
+    /// Returns the indexes of the brokers that have the labels that `namespace` requires, and whose
+    /// domain, such as their zone, has at least two fewer bundles of that namespace than the domain
+    /// of `from`. The sparsest domain comes first.
     fn sparser(&mut self, namespace: &Namespace, from: usize) -> Vec<usize> {
         let mut nodes = self.nodes(namespace, Layout::admits, usize::MAX);
         let count = |node| self.layouts.get(namespace)?.count(self.model.node(node));
@@ -134,7 +135,8 @@ impl<'a> Round<'a> {
     }
 
     /// Moves bundles from the broker `from` to the brokers in `others`, the lightest bundles first,
-    /// until its score is at most `ceiling`.
+    /// until its score is at most `ceiling` or the round can plan no further move. Skips a bundle
+    /// that no broker may take without exceeding `limit_points`.
     fn shed_to_ceiling(&mut self, from: usize, ceiling: f64, others: &mut [usize]) {
         for &item in self.model.movable(from).iter() {
             if self.score(from) <= ceiling || self.is_exhausted() {

@@ -166,9 +166,9 @@ impl<'a> Round<'a> {
             .min((hot - cold) / (1.0 + ratio))
     }
 
-    /// Moves a bundle that is too big for every other broker to a broker that sheds smaller bundles
-    /// in exchange. Keeps these moves, and returns `true`, only if every broker involved ends
-    /// clearly below the source's original score.
+    /// Tries to move a big bundle to a colder broker that sheds other bundles in exchange, for use
+    /// when no single move from `from` was found. Keeps the moves of the exchange, and returns
+    /// `true`, only if every broker involved ends clearly below the source's original score.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
         let hot = self.score(from);
         let margin = self.config.trigger_points / 2.0;

@@ -56,7 +56,7 @@ impl<'a, 'c> Exchange<'a, 'c> {
     /// no traffic moves.
     ///
     /// Stops at the first bundle that is too big, unless swapping it for some of the receiver's
-    /// bundles makes it fit. The last bundle of the report stays.
+    /// bundles makes it fit. The last bundle of the list stays if all earlier ones have moved.
     pub(super) fn choose(&mut self, draft: &mut Draft<'a>) -> Option<f64> {
         let mut kept = Vec::new();
         let bundles = self.top.smoothed.top_bundles.as_deref().unwrap_or_default();

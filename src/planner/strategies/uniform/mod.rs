@@ -64,7 +64,7 @@ impl UniformShedder {
 
     /// Returns `messages` if the busiest and the idlest broker differ too much by messages, or else
     /// `bytes` if they differ too much by bytes. Returns `None` if the cluster is even by both
-    /// measures.
+    /// measures. A threshold of zero turns its measure off.
     fn uneven<'a>(&self, messages: Extremes<'a>, bytes: Extremes<'a>) -> Option<Extremes<'a>> {
         let Config {
             messages_percent,

@@ -27,8 +27,8 @@ pub(super) struct Compared {
     /// The events of the scenario, as they happened with the first seed.
     pub(super) events: Vec<EventOutput>,
     pub(super) variants: Vec<VariantOutput>,
-    /// A row for the ideal assignment, followed by a row for each variant that compares it with the
-    /// ideal.
+    /// A row for the ideal assignment, followed by a row for each variant that can be compared with
+    /// the ideal. The list is empty if no variant can.
     pub(super) ideal: Vec<IdealRow>,
     /// The measures in the output.
     #[serde(skip)]
