@@ -222,7 +222,7 @@ fn place_does_not_succeed_with_a_winner_whose_session_has_ended() {
     let placed = lagging.on(&whole()).within(Duration::from_secs(1)).place();
     catch_up(&lagging);
     drop(closed);
-    until(|| lagging.row(&whole()).as_ref() == Some(&row));
+    until(|| lagging.status().next > row.version);
     advance_until(&clock, &[&lagging], || placed.get().is_some());
     let error = placed.wait_result().unwrap_err();
     assert!(matches!(error, CommandError::TimedOut { .. }), "{error}");
