@@ -129,7 +129,7 @@ fn balances_beside_short_lived_bundles(owners: &[&str], period: usize) -> bool {
     round(&mut cluster, &mut balancer, Vec::new());
     (0..12).any(|index| {
         cluster.advance(seconds(60)).unwrap();
-        let namespace = Namespace::new(&format!("rooms/{index}")).unwrap();
+        let namespace = Namespace::new(format!("rooms/{index}")).unwrap();
         let cuts = deedbook::Cuts::bundles(48).unwrap();
         let create = Request::CreateNamespace {
             namespace: namespace.clone(),
