@@ -252,6 +252,18 @@ impl Cluster {
         }
     }
 
+    /// Removes brokers that crash at the same time, and places their bundles as a takeover.
+    pub(crate) fn crash(&mut self, numbers: &[u32]) {
+        let dead = Vec::from_iter(numbers.iter().copied().map(node));
+        self.capacities.retain(|broker, _| !dead.contains(broker));
+        for broker in &dead {
+            for (bundle, rate) in self.owned_by(broker) {
+                self.placement.observe_takeover(&bundle);
+                self.place(bundle, rate);
+            }
+        }
+    }
+
     /// Whether no broker has more than 1.3 times its share of the idle bundles.
     pub(crate) fn is_spread(&self) -> bool {
         let counts = self.idle_counts();

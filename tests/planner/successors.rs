@@ -308,11 +308,7 @@ fn takeover_is_shared_by_all_empty_brokers() {
             let bundles = (0..90).map(|n| (10.0, n % 3));
             let mut cluster = Cluster::with_bundles(placement_of(strategy), 3 + empty, 1, bundles);
             cluster.report();
-            cluster.capacities.remove(&node(0));
-            for (bundle, rate) in cluster.owned_by(&node(0)) {
-                cluster.placement.observe_takeover(&bundle);
-                cluster.place(bundle, rate);
-            }
+            cluster.crash(&[0]);
             let loads = cluster.loads();
             assert_eq!(loads[..2], [300.0; 2], "{strategy}, {empty}");
             assert_even(&loads[2..], strategy.name());
@@ -328,16 +324,7 @@ fn takeovers_of_several_brokers_are_shared_by_all_empty_brokers() {
         let mut cluster = Cluster::with_bundles(placement_of(strategy), 10, 1, bundles);
         cluster.base_loads.clear();
         cluster.report();
-        let dead = [0, 1].map(node);
-        cluster
-            .capacities
-            .retain(|broker, _| !dead.contains(broker));
-        for broker in &dead {
-            for (bundle, rate) in cluster.owned_by(broker) {
-                cluster.placement.observe_takeover(&bundle);
-                cluster.place(bundle, rate);
-            }
-        }
+        cluster.crash(&[0, 1]);
         assert_even(&cluster.loads()[4..], strategy.name());
     }
 }
@@ -351,11 +338,7 @@ fn takeover_beside_filled_successors_keeps_the_bundles_together() {
         cluster.report();
         let before = groups(&cluster);
         (0..2).for_each(|old| cluster.remove(old));
-        cluster.capacities.remove(&node(2));
-        for (bundle, rate) in cluster.owned_by(&node(2)) {
-            cluster.placement.observe_takeover(&bundle);
-            cluster.place(bundle, rate);
-        }
+        cluster.crash(&[2]);
         assert_eq!(groups(&cluster), before, "{strategy}");
     }
 }
