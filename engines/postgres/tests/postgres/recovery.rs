@@ -9,8 +9,10 @@ use deedbook::testing::conformance::broker;
 use deedbook::{BundleId, Channel, Fence, Follower, KeyRange, Namespace};
 use deedbook_postgres::{Error, PostgresCluster};
 use deedbook_test_support::postgres::{Postgres, connect, options, url};
-use deedbook_test_support::{TIMEOUT, eventually, free_port, sleep, until};
+use deedbook_test_support::recipes::page;
+use deedbook_test_support::{TIMEOUT, eventually, free_port, output, sleep, until};
 use std::io::ErrorKind;
+use std::process::Output;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(3);
@@ -67,6 +69,65 @@ fn brokers_survive_the_restore_of_a_dump_into_the_running_server() {
         server.admin("alter schema deedbook rename to damaged");
         server.script(&dump);
     });
+}
+
+/// Dumps the database of `original` in the format of `pg_restore`, to a file of `replacement`.
+fn archive_for(original: &Postgres, replacement: &Postgres) {
+    let mut dump = original.command("pg_dump");
+    output(dump.args(["-Fc", "-f"]).arg(replacement.path("archive")));
+}
+
+/// Restores the file of `archive_for` with the command of the manual.
+fn restore_archive(server: &Postgres) -> Output {
+    assert!(page("postgres.md").contains("`pg_restore --single-transaction -d DATABASE FILE`"));
+    let mut restore = server.command("pg_restore");
+    restore.args(["--single-transaction", "-d", "postgres", "archive"]);
+    restore.output().unwrap()
+}
+
+/// The running brokers reach the empty database before the restore, and must not create a log there.
+#[test]
+fn brokers_stay_up_while_a_dump_is_restored_into_an_empty_database() {
+    let original = Postgres::start();
+    let replacement = Postgres::start();
+    let url = url(&[original.port, replacement.port]);
+    replacement.stop();
+    let brokers = Brokers::start(&url, TTL);
+    archive_for(&original, &replacement);
+    survives(brokers, &url, || {
+        original.crash();
+        replacement.run();
+        until("a broker misses the schema", || {
+            replacement.log().contains("does not exist")
+        });
+        let restored = restore_archive(&replacement);
+        assert!(restored.status.success(), "{restored:?}");
+    });
+}
+
+#[test]
+fn only_a_broker_that_needs_an_existing_log_may_start_before_a_restore() {
+    let original = Postgres::start();
+    let log = original.connect(options()).log().id();
+
+    let replacement = Postgres::start();
+    archive_for(&original, &replacement);
+    let early = PostgresCluster::connect(&replacement.url(), options().existing());
+    assert!(matches!(early.wait_result(), Err(Error::NoLog { .. })));
+    let restored = restore_archive(&replacement);
+    assert!(restored.status.success(), "{restored:?}");
+    assert_eq!(replacement.connect(options().existing()).log().id(), log);
+
+    let spoiled = Postgres::start();
+    archive_for(&original, &spoiled);
+    assert_ne!(spoiled.connect(options()).log().id(), log);
+    let refused = restore_archive(&spoiled);
+    let errors = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success());
+    assert!(
+        errors.contains(r#"schema "deedbook" already exists"#),
+        "{errors}"
+    );
 }
 
 /// Servers that were set up alike assign the same database OID and the same transaction IDs.
