@@ -165,14 +165,12 @@ impl Requests<'_> {
             _ => self.lookups.touch(&bundle),
         }
         let places = match resolution {
-            Resolution::Rejected(Rejection::StaleVersion { .. }) | Resolution::Skipped => {
-                self.operations.take_places(id)
-            }
+            Resolution::Rejected(Rejection::StaleVersion { .. }) => self.operations.take_places(id),
             _ => Vec::new(),
         };
         self.operations.finish(self.output, id, &answer);
         for ticket in places {
-            if !self.continue_place(ticket, &bundle, resolution) {
+            if !self.continue_place(ticket, &bundle) {
                 self.output.answer_command(ticket, answer.clone());
             }
         }

@@ -3,11 +3,14 @@
 //! Brokers that start together all place the same bundles, and the log accepts only the first
 //! assignment of each. The other brokers then wait for that assignment, as if it were their own.
 //!
-//! They do not probe an owner whose session is alive. So if a broker reads the log late, its `place`
-//! can succeed although the owner has crashed since, and only its lease is left.
+//! They do not probe an owner that a current member list shows as alive. So if a broker reads the
+//! log late, its `place` can succeed although the owner has crashed since, and only its lease is
+//! left. While the list is outdated, such as just after a broker has joined, they do probe.
+//!
+//! A `place` whose entry is skipped by a jump to a snapshot is superseded, like any other command.
+//! The log may have accepted that entry, and a second assignment could then undo an unload.
 
 use crate::ids::{BrokerId, BundleId};
-use crate::protocol::appends::Resolution;
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::{Action, Ticket};
@@ -24,21 +27,11 @@ impl Requests<'_> {
         Ok(())
     }
 
-    /// Continues a `place` whose entry was stale, or was skipped by a jump to a snapshot. The
-    /// request keeps its deadline. Returns `false` if it cannot continue, and must fail.
-    pub(super) fn continue_place(
-        &mut self,
-        ticket: Ticket,
-        bundle: &BundleId,
-        resolution: &Resolution,
-    ) -> bool {
+    /// Continues a `place` whose entry was rejected as stale. The request keeps its deadline.
+    /// Returns `false` if it cannot continue, and must fail.
+    pub(super) fn continue_place(&mut self, ticket: Ticket, bundle: &BundleId) -> bool {
         let record = self.view.table.get(bundle).map(|row| &row.record);
-        if let Resolution::Skipped = resolution {
-            // The entry may have been accepted, and a second assignment would then undo an unload.
-            if record == Some(&Record::Free) {
-                return false;
-            }
-        } else if let Some(winner) = record.and_then(|record| self.live_winner(record)) {
+        if let Some(winner) = record.and_then(|record| self.live_winner(record)) {
             // A new `place` would probe the owner. A probe changes the bundle's version, so the
             // winner's next command could conflict with it.
             let id = self.operations.follow(bundle, Goal::OwnedBy(winner));

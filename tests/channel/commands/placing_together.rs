@@ -7,8 +7,8 @@ use deedbook::clock::ManualClock;
 use deedbook::log::{Append, AppendResult, EventLog};
 use deedbook::pending::{self, Completer, Pending};
 use deedbook::protocol::Config;
-use deedbook::state::Record;
-use deedbook::{Channel, Cluster, Cuts};
+use deedbook::state::{Record, State};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, OwnershipHandler};
 use deedbook_test_support::fixtures::faulty_log::{Faults, FaultyLog};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -160,8 +160,9 @@ fn following_the_winner_does_not_change_the_bundle() {
     assert_eq!(race.loser.row(&whole()), won);
 }
 
+/// The broker cannot know whether the log accepted its entry, so it writes no second one.
 #[test]
-fn place_succeeds_if_a_snapshot_skips_its_entry() {
+fn place_whose_entry_a_snapshot_skips_is_superseded() {
     let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
     let leader = start(Channel::join(cluster.clone(), name("leader")));
     wait_until_leader(&leader);
@@ -172,14 +173,13 @@ fn place_succeeds_if_a_snapshot_skips_its_entry() {
 
     let closed = gate.lock();
     leader.place(&whole()).wait_result().unwrap();
-    let won = leader.status().next;
+    let (won, row) = (leader.status().next, leader.row(&whole()));
     let placed = lagging.place(&whole());
     until(|| leader.status().next > won);
     compact(&cluster, &leader);
     assert!(placed.get().is_none());
     drop(closed);
-    let fence = placed.wait_result().unwrap().fence;
-    assert_eq!(fence, Some(here(&leader, 0).fence()));
+    assert_eq!(placed.wait_result(), Err(CommandError::Superseded { row }));
 }
 
 #[test]
@@ -196,6 +196,45 @@ fn place_whose_entry_a_snapshot_skips_does_not_undo_an_unload() {
     leader.unload(&whole()).wait_result().unwrap();
     compact(&cluster, &leader);
     drop(closed);
+    let error = placed.wait_result().unwrap_err();
+    assert!(matches!(error, CommandError::Superseded { .. }), "{error}");
+    assert_eq!(leader.row(&whole()).unwrap().record, Record::Free);
+}
+
+/// Leaves each `release` unfinished until the test completes it.
+#[derive(Clone, Default)]
+struct HeldRelease(Arc<Mutex<Option<Completion>>>);
+
+impl OwnershipHandler for HeldRelease {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        *self.0.lock() = Some(done);
+    }
+}
+
+#[test]
+fn place_whose_entry_a_snapshot_skips_does_not_undo_a_running_unload() {
+    let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
+    let held = HeldRelease::default();
+    let leader = start(Channel::join(cluster.clone(), name("leader")).handler(held.clone()));
+    wait_until_leader(&leader);
+    let lagging = gated(&cluster, clock, &gate);
+    let lagging = start(Channel::guest(lagging, name("lagging")));
+
+    let closed = gate.lock();
+    let placed = lagging.place(&whole());
+    until(|| !leader.owned().is_empty());
+    let unloaded = leader.unload(&whole());
+    until(|| held.0.lock().is_some());
+    compact(&cluster, &leader);
+    drop(closed);
+    until(|| lagging.row(&whole()).unwrap().record.state() == State::Releasing);
+    let release = held.0.lock().take();
+    release.unwrap().done();
+    unloaded.wait_result().unwrap();
     let error = placed.wait_result().unwrap_err();
     assert!(matches!(error, CommandError::Superseded { .. }), "{error}");
     assert_eq!(leader.row(&whole()).unwrap().record, Record::Free);
