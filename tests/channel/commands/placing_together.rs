@@ -37,6 +37,8 @@ struct Race {
     loser: Channel,
     cluster: Cluster,
     slow_log: Arc<FaultyLog<DelayedAppends>>,
+    /// While the test holds this lock, the loser cannot read the log.
+    gate: Arc<Mutex<()>>,
     clock: Arc<ManualClock>,
 }
 
@@ -47,12 +49,15 @@ impl Race {
         wait_until_leader(&winner);
         let slow_log = FaultyLog::new(cluster.log().clone(), DelayedAppends::default());
         let slow = Cluster::on(slow_log.clone(), cluster.registry().clone(), clock.clone());
+        let gate = Arc::default();
+        let slow = gated(&slow, clock.clone(), &gate);
         let loser = start(Channel::join(slow, name("loser")));
         Self {
             winner,
             loser,
             cluster,
             slow_log,
+            gate,
             clock,
         }
     }
@@ -153,6 +158,13 @@ fn expected_version_or_named_destination_still_conflicts() {
 #[test]
 fn following_the_winner_does_not_change_the_bundle() {
     let race = Race::new();
+    // With an outdated member list, the loser would probe. Its own entry follows all membership
+    // records in the log, and the refusal of an unknown broker waits for a new list.
+    let namespace = "acme/later".parse().unwrap();
+    let created = race.loser.create_namespace(&namespace, None);
+    created.wait_result().unwrap();
+    let refused = race.loser.on(&whole()).assign(name("absent"));
+    refused.wait_result().unwrap_err();
     let placed = race.overtake(|loser| loser.place(&whole()));
     let won = race.winner.row(&whole());
     race.deliver();
@@ -163,20 +175,12 @@ fn following_the_winner_does_not_change_the_bundle() {
 /// The broker cannot know whether the log accepted its entry, so it writes no second one.
 #[test]
 fn place_whose_entry_a_snapshot_skips_is_superseded() {
-    let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
-    let leader = start(Channel::join(cluster.clone(), name("leader")));
-    wait_until_leader(&leader);
-    let lagging = start(Channel::guest(
-        gated(&cluster, clock, &gate),
-        name("lagging"),
-    ));
-
-    let closed = gate.lock();
-    leader.place(&whole()).wait_result().unwrap();
-    let (won, row) = (leader.status().next, leader.row(&whole()));
-    let placed = lagging.place(&whole());
-    until(|| leader.status().next > won);
-    compact(&cluster, &leader);
+    let race = Race::new();
+    let closed = race.gate.lock();
+    let placed = race.overtake(|loser| loser.place(&whole()));
+    let row = race.winner.row(&whole());
+    race.deliver();
+    compact(&race.cluster, &race.winner);
     assert!(placed.get().is_none());
     drop(closed);
     assert_eq!(placed.wait_result(), Err(CommandError::Superseded { row }));
