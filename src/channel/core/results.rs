@@ -35,6 +35,9 @@ pub enum CommandError {
         row: Option<Row>,
     },
     /// The command was accepted, but a later change superseded it before it completed.
+    ///
+    /// A broker that lags behind a compaction also returns this error if the snapshot does not show
+    /// whether its command was accepted.
     #[error("superseded by a later change of the bundle")]
     Superseded {
         /// The bundle's current row, or `None` if it has none.

@@ -5,10 +5,13 @@
 //!
 //! They do not probe an owner that a current member list shows as alive. So if a broker reads the
 //! log late, its `place` can succeed although the owner has crashed since, and only its lease is
-//! left. While the list is outdated, such as just after a broker has joined, they do probe.
+//! left. While the list is outdated, such as just after a broker has joined, they do probe a winner
+//! that already owns the bundle.
 //!
-//! A `place` whose entry is skipped by a jump to a snapshot is superseded, like any other command.
-//! The log may have accepted that entry, and a second assignment could then undo an unload.
+//! If a jump to a snapshot hides whether the log accepted its entry, a `place` is superseded,
+//! because a second assignment could undo an unload. A `place` that first had to wait for an unload
+//! is steered instead, and assigns the bundle whenever it finds it free. After such a jump, it can
+//! therefore undo a second unload.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::appends::lane::OperationId;
