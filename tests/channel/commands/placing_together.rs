@@ -104,6 +104,18 @@ impl Race {
     }
 }
 
+/// Waits until the protocol version has probes, and the member list of `broker` is current.
+fn settle(broker: &Channel) {
+    until(|| broker.status().rules_version > 1);
+    // The broker's own entry follows all membership records in the log, and the refusal of an
+    // unknown broker waits for a new list.
+    let namespace = "acme/later".parse().unwrap();
+    let created = broker.create_namespace(&namespace, None);
+    created.wait_result().unwrap();
+    let refused = broker.on(&whole()).assign(name("absent"));
+    refused.wait_result().unwrap_err();
+}
+
 #[test]
 fn place_follows_the_broker_that_came_first() {
     let race = Race::new();
@@ -158,13 +170,8 @@ fn expected_version_or_named_destination_still_conflicts() {
 #[test]
 fn following_the_winner_does_not_change_the_bundle() {
     let race = Race::new();
-    // With an outdated member list, the loser would probe. Its own entry follows all membership
-    // records in the log, and the refusal of an unknown broker waits for a new list.
-    let namespace = "acme/later".parse().unwrap();
-    let created = race.loser.create_namespace(&namespace, None);
-    created.wait_result().unwrap();
-    let refused = race.loser.on(&whole()).assign(name("absent"));
-    refused.wait_result().unwrap_err();
+    // With an outdated member list, the loser would probe.
+    settle(&race.loser);
     let placed = race.overtake(|loser| loser.place(&whole()));
     let won = race.winner.row(&whole());
     race.deliver();
@@ -253,6 +260,8 @@ fn place_does_not_succeed_with_a_winner_whose_session_has_ended() {
     wait_until_leader(&winner);
     let lagging = gated(&cluster, clock.clone(), &gate);
     let lagging = start(Channel::guest(lagging, name("lagging")));
+    // A list that arrives after the winner's session has ended would refuse the `place` at once.
+    settle(&lagging);
 
     let closed = gate.lock();
     winner.place(&whole()).wait_result().unwrap();
