@@ -36,8 +36,8 @@ pub enum CommandError {
     },
     /// The command was accepted, but a later change superseded it before it completed.
     ///
-    /// A broker that lags behind a compaction also returns this error if the snapshot does not show
-    /// whether its command was accepted.
+    /// A broker that lags behind a compaction can also return this error, if the snapshot does not
+    /// show whether its command was accepted. Check `row` to see whether the bundle is as you wanted.
     #[error("superseded by a later change of the bundle")]
     Superseded {
         /// The bundle's current row, or `None` if it has none.

@@ -38,8 +38,8 @@ pub enum Answer {
         /// not about a bundle.
         row: Option<Row>,
     },
-    /// The request was accepted, but a later change superseded it before it completed. This is also
-    /// the answer if a jump to a snapshot hides whether the request was accepted.
+    /// The request was accepted, but a later change superseded it before it completed. This can also
+    /// be the answer if a jump to a snapshot hides whether the request was accepted.
     Superseded {
         /// The bundle's current row, if there is one.
         row: Option<Row>,

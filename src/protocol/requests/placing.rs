@@ -3,15 +3,14 @@
 //! Brokers that start together all place the same bundles, and the log accepts only the first
 //! assignment of each. The other brokers then wait for that assignment, as if it were their own.
 //!
-//! They do not probe an owner that a current member list shows as alive. So if a broker reads the
-//! log late, its `place` can succeed although the owner has crashed since, and only its lease is
-//! left. While the list is outdated, such as just after a broker has joined, they do probe a winner
-//! that already owns the bundle.
+//! A broker whose entry lost does not probe an owner that a current member list shows as alive. So
+//! if it reads the log late, its `place` can succeed although the owner has crashed since, and only
+//! its lease is left. While the list is outdated, such as just after a broker has joined, it does
+//! probe a winner that already owns the bundle. Protocol version 1 has no probes.
 //!
-//! If a jump to a snapshot hides whether the log accepted its entry, a `place` is superseded,
-//! because a second assignment could undo an unload. A `place` that first had to wait for an unload
-//! is steered instead, and assigns the bundle whenever it finds it free. After such a jump, it can
-//! therefore undo a second unload.
+//! A `place` is superseded if a jump to a snapshot hides whether the log accepted its entry, because
+//! a second assignment could undo an unload. The exception is a `place` that first had to wait for an
+//! unload. It [steers](super::steering) the bundle, so it can undo a second unload after such a jump.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::appends::lane::OperationId;

@@ -6,6 +6,10 @@
 //! responsible broker reads it as a request, and appends the change itself. So a live owner always
 //! stops serving before its bundle moves. If no broker is running, none could act on a request, so
 //! `suspend` and a forced unload leave a [`StopOrder`] in the table instead.
+//!
+//! A jump to a snapshot can hide that the bundle has already reached the command's goal. The command
+//! then continues from the current row, and can undo a change that was made while it was pending.
+//! For example, a `suspend` on a lagging broker can undo another broker's `resume`.
 
 use crate::ids::{BundleId, Position};
 use crate::protocol::appends::lane::OperationId;
