@@ -156,7 +156,7 @@ fn cost_of_an_idle_reader() {
     const SECONDS: u32 = 20;
     let etcd = Etcd::start(3, &[]);
     let metrics = [
-        "grpc_server_started_total{grpc_method=\"Range\"",
+        "grpc_server_started_total{grpc_method=\"Txn\"",
         "grpc_server_msg_received_total{grpc_method=\"Watch\"",
         "etcd_network_client_grpc_received_bytes_total ",
         "etcd_network_client_grpc_sent_bytes_total ",
