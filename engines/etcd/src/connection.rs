@@ -332,9 +332,12 @@ impl Connection {
             kv(client).txn(txn.clone()).await
         };
         let response = self.request_with_retries(1, send).await;
-        match self.verified(response.map_err(AttemptHistory::into_write_fault)?) {
-            // An earlier attempt may have reached a server that has the log.
-            Err(_) if attempts.load(Ordering::Relaxed) > 1 => Err(Fault::NoAnswer),
+        let response = response.map_err(AttemptHistory::into_write_fault)?;
+        // A restored snapshot passes the guard, and an earlier attempt may have reached a server
+        // that has the log.
+        let may_have_written = response.succeeded() || attempts.load(Ordering::Relaxed) > 1;
+        match self.verified(response) {
+            Err(_) if may_have_written => Err(Fault::NoAnswer),
             result => result,
         }
     }

@@ -34,6 +34,32 @@ fn empty_server(etcd: &Etcd) {
     etcd.set_state_aside();
 }
 
+/// Restores a snapshot of the server. Its keys are the same, so only the id of the etcd cluster differs.
+fn restore_snapshot(etcd: &Etcd) {
+    let directory = tempfile::tempdir().unwrap();
+    let etcdctl = |arguments: String| {
+        let mut command = Command::new("etcdctl");
+        command.args(["--endpoints", &etcd.host()]);
+        output(command.args(arguments.split(' ')).current_dir(&directory));
+    };
+    let peer = endpoint(free_port());
+    etcdctl("snapshot save saved".to_owned());
+    etcdctl(format!(
+        "snapshot restore saved --data-dir restored --name n0 --initial-cluster n0={peer} \
+         --initial-advertise-peer-urls {peer} --initial-cluster-token other"
+    ));
+    etcd.restore_backup(&directory.path().join("restored"));
+}
+
+/// Begins a session, and returns its first append.
+fn first_append(cluster: &EtcdCluster) -> Append {
+    let session = cluster.registry().register(&broker(1)).unwrap();
+    Append {
+        entry: entry_of(Holder::new(broker(1), session), 1),
+        guard: Guard::Session(session),
+    }
+}
+
 /// Returns each key under the prefix, with the revision of its last write.
 fn contents(etcd: &Etcd) -> Vec<(String, i64)> {
     let all = GetOptions::new().with_prefix();
@@ -130,27 +156,24 @@ fn nothing_is_written_to_another_log_that_has_the_same_tokens() {
     writer.assert_writes_nothing_after(replace, || contents(&etcd));
 }
 
-/// The restored keys are the same, so only the id of the etcd cluster differs.
 #[test]
 fn nothing_is_written_to_a_restored_snapshot_once_it_has_answered() {
     let etcd = Etcd::one();
     let writer = Writer::start(etcd.connect(patient()).into());
-    let directory = tempfile::tempdir().unwrap();
-    let etcdctl = |arguments: String| {
-        let mut command = Command::new("etcdctl");
-        command.args(["--endpoints", &etcd.host()]);
-        output(command.args(arguments.split(' ')).current_dir(&directory));
-    };
-    let restore = || {
-        let peer = endpoint(free_port());
-        etcdctl("snapshot save saved".to_owned());
-        etcdctl(format!(
-            "snapshot restore saved --data-dir restored --name n0 --initial-cluster n0={peer} \
-             --initial-advertise-peer-urls {peer} --initial-cluster-token other"
-        ));
-        etcd.restore_backup(&directory.path().join("restored"));
-    };
-    writer.assert_writes_nothing_after(restore, || contents(&etcd));
+    writer.assert_writes_nothing_after(|| restore_snapshot(&etcd), || contents(&etcd));
+}
+
+#[test]
+fn append_that_a_restored_snapshot_has_accepted_is_not_refused() {
+    let etcd = Etcd::one();
+    let cluster = etcd.connect(patient());
+    let append = first_append(&cluster);
+    restore_snapshot(&etcd);
+    let keys = etcd.key_count();
+
+    let result = cluster.log().append(append).wait().unwrap();
+    assert_eq!(etcd.key_count(), keys + 1);
+    assert!(matches!(result, Err(AppendError::Unknown(_))), "{result:?}");
 }
 
 #[test]
@@ -177,11 +200,7 @@ fn append_is_not_refused_if_an_earlier_attempt_may_have_reached_the_log() {
     let (good, empty) = (Etcd::one(), Etcd::one());
     let proxy = Proxy::start(good.port(0));
     let cluster = EtcdCluster::connect([endpoint(proxy.port())], patient()).unwrap();
-    let session = cluster.registry().register(&broker(1)).unwrap();
-    let append = Append {
-        entry: entry_of(Holder::new(broker(1), session), 1),
-        guard: Guard::Session(session),
-    };
+    let append = first_append(&cluster);
     let keys = good.key_count();
 
     proxy.hold_responses(true);
