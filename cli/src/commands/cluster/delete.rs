@@ -11,7 +11,7 @@ use deedbook::channel::CommandError;
 use deedbook::ids::{BrokerId, Namespace, Position};
 use deedbook::log::Members;
 use deedbook::protocol::signals::{balancing_off, is_signal};
-use deedbook::state::View;
+use deedbook::state::{Phase, View};
 use deedbook::table::Table;
 use humantime::parse_duration;
 use serde::Serialize;
@@ -83,7 +83,7 @@ impl Delete {
         let brokers = list(&served_by);
         let mut deleted = Vec::new();
         let mut outcome = Effect::Done;
-        let text = if !served_by.is_empty() && !self.force {
+        let mut text = if !served_by.is_empty() && !self.force {
             outcome = Effect::Refused;
             format!(
                 "{name} is not deleted, because it is still served by {brokers}. Deploy brokers \
@@ -107,6 +107,14 @@ impl Delete {
                 }
             }
         };
+        // An earlier deletion continues, even if this one is refused.
+        let is_live = |table: &Table| {
+            let mut phases = targets.iter().map(|it| table.namespace(&it.namespace));
+            phases.any(|phase| phase == Some(Phase::Live))
+        };
+        if outcome == Effect::Refused && !channel.read(is_live) {
+            (outcome, text) = (Effect::Open, self.describe_wait());
+        }
         let done = deleted.len() == targets.len();
         let output = Output {
             name: name.clone(),
@@ -181,12 +189,17 @@ impl Delete {
     fn describe_failure(&self, error: &CommandError) -> String {
         let name = &self.name;
         match error {
-            CommandError::TimedOut { .. } => format!(
-                "{name} is not deleted yet. The leader completes the deletion once all owners have \
-                 released it, so at least one broker must be running."
-            ),
+            CommandError::TimedOut { .. } => self.describe_wait(),
             error => format!("{name} is not completely deleted: {error}. Repeat the command."),
         }
+    }
+
+    fn describe_wait(&self) -> String {
+        format!(
+            "{} is not deleted yet. The leader completes the deletion once all owners have \
+             released it, so at least one broker must be running.",
+            self.name
+        )
     }
 }
 

@@ -193,6 +193,9 @@ fn drain_and_deletion_tell_a_refusal_from_an_open_outcome() {
     world.change(&["drain", "a", "--within", "500ms"], "open");
     let release = releases.recv_timeout(TIMEOUT).unwrap();
     world.change(&["delete", "t/n", "--force", "--within", "500ms"], "open");
+    let repeated = world.change(&["delete", "t/n", "--within", "500ms"], "open");
+    let text = repeated["text"].as_str().unwrap();
+    assert!(text.contains("not deleted yet"), "{text}");
     release.done();
     until("the deletion has continued", || {
         a.read(|table| table.row_count() == 0)
