@@ -169,12 +169,27 @@ fn manuals_swap_keeps_the_database_if_it_fails_and_can_be_repeated() {
     ));
     let [restore, swap] = restore_recipe();
     assert!(!as_app(&server, &swap).output().unwrap().status.success());
+    assert_eq!(output(&mut as_app(&server, READ_ORDERS)), "8");
 
     output(&mut as_app(&server, &format!("{restore} && {swap}")));
     assert_eq!(output(&mut as_app(&server, READ_ORDERS)), "7");
-    server.admin("alter database replaced allow_connections true");
     let read_replaced = "psql -XAtd replaced -c 'table orders'";
     assert_eq!(output(&mut as_app(&server, read_replaced)), "8");
+}
+
+#[test]
+fn manuals_swap_leaves_the_database_open_if_an_earlier_one_is_still_kept() {
+    let (server, _) = start_with_shop();
+    output(&mut as_app(&server, BACK_UP));
+    let [restore, swap] = restore_recipe();
+    output(&mut as_app(&server, &format!("{restore} && {swap}")));
+
+    output(&mut as_app(&server, &restore));
+    assert!(!as_app(&server, &swap).output().unwrap().status.success());
+    assert_eq!(output(&mut as_app(&server, READ_ORDERS)), "7");
+
+    output(&mut as_app(&server, &format!("dropdb replaced && {swap}")));
+    assert_eq!(output(&mut as_app(&server, READ_ORDERS)), "7");
 }
 
 /// The running brokers reach the empty database before the restore, and must not create a log there.
