@@ -121,7 +121,10 @@ impl Machine {
             }
             let destination = row.record.destination().map(Destination::from_name);
             if row.record.holder().is_some() || destination.is_none_or(|to| to.broker().is_some()) {
-                self.ownership().repeat_request(change, &row);
+                // An own change has failed with another one of its entry, and is queued again.
+                if self.view.holder() != Some(&rejected.author) {
+                    self.ownership().repeat_request(change, &row);
+                }
             } else if let Some(leadership) = &self.leadership
                 && !self.appends.overrides(&change.bundle)
             {

@@ -13,9 +13,10 @@
 //! that begins to drain itself knows what it holds.
 
 use crate::ids::{BundleId, Holder, Position};
+use crate::log::AppendRefused;
 use crate::protocol::appends::Resolution;
 use crate::protocol::appends::lane::{OperationId, Purpose};
-use crate::protocol::io::answer::Answer;
+use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::timers::Timer;
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::goal::Subject;
@@ -55,10 +56,8 @@ impl Requests<'_> {
 
     /// Handles the outcome of the barrier of these operations.
     pub(crate) fn on_barrier(&mut self, ids: &[OperationId], resolution: &Resolution) {
-        if let Resolution::Refused(_) = resolution {
-            self.operations.refused_barriers.extend(ids);
-            let again = self.view.now.after(self.view.config.retry_interval);
-            return self.output.set(again, Timer::Barrier);
+        if let Resolution::Refused(refusal) = resolution {
+            return self.on_barrier_refused(ids, refusal);
         }
         for &id in ids {
             let (Some(subject), Some(Awaited::Barrier(expected))) = (
@@ -72,6 +71,21 @@ impl Requests<'_> {
                 None => self.pass_barrier(id, subject, expected.is_some()),
             }
         }
+    }
+
+    /// Lets the operations wait for another barrier. A conditional deletion fails instead, as it would
+    /// if the log refused its own entry, because `close` waits until it has appended that entry.
+    fn on_barrier_refused(&mut self, ids: &[OperationId], refusal: &AppendRefused) {
+        for &id in ids {
+            if self.operations.is_unsent_deletion(id) {
+                let answer = Answer::Refused(Refused::Log(refusal.clone()));
+                self.operations.finish(self.output, id, &answer);
+            } else {
+                self.operations.refused_barriers.push(id);
+            }
+        }
+        let again = self.view.now.after(self.view.config.retry_interval);
+        self.output.set(again, Timer::Barrier);
     }
 
     /// Appends another barrier for the operations whose barrier the log has refused.

@@ -141,7 +141,8 @@ impl<'a> Requests<'a> {
         let is_repeated = drain::is_marked(view, session);
         // A broker knows what it holds itself, so the drain of a deploy needs no barrier.
         let needs_barrier = view.holder() != Some(&drained)
-            || is_repeated && self.operations.find(&subject).is_none();
+            || is_repeated
+            || self.operations.find(&subject).is_some();
         let id = self.follow(subject, None, needs_barrier);
         if !is_repeated {
             self.begin_drain(id, &drained);

@@ -92,6 +92,14 @@ struct Operation {
     finishing: Option<Box<Finishing>>,
 }
 
+impl Operation {
+    /// Returns whether another request for the same subject can wait for this operation. One that
+    /// is finishing has passed its goal, and its subject may have changed since.
+    const fn can_be_shared(&self) -> bool {
+        self.finishing.is_none() && matches!(self.awaited, Awaited::Entry(_) | Awaited::Goal)
+    }
+}
+
 impl Operations {
     /// Schedules the operations of a bundle to be checked before the current step ends.
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
@@ -119,19 +127,23 @@ impl Operations {
         let Some(ids) = self.by_bundle.get(bundle) else {
             return;
         };
+        let progress = |operation: &Operation| match &operation.subject {
+            Subject::Bundle(_, goal) => {
+                goal.progress(&view.table, bundle, change.after.as_ref(), offer)
+            }
+            _ => Progress::Pending,
+        };
         if !self.steered.is_empty() {
             for id in ids {
-                if let Some(steering) = self.steered.get_mut(id) {
-                    steering.on_change(change);
+                if let Some((steering, operation)) = self.steered.get_mut(id).zip(self.all.get(id))
+                {
+                    steering
+                        .on_change(change, matches!(progress(operation), Progress::Complete(_)));
                 }
             }
         }
-        let needs_check = |operation: &Operation| match &operation.subject {
-            Subject::Bundle(_, goal) if operation.awaited == Awaited::Goal => {
-                let progress = goal.progress(&view.table, bundle, change.after.as_ref(), offer);
-                !matches!(progress, Progress::Pending)
-            }
-            _ => false,
+        let needs_check = |operation: &Operation| {
+            operation.awaited == Awaited::Goal && !matches!(progress(operation), Progress::Pending)
         };
         if ids
             .iter()
@@ -194,7 +206,7 @@ impl Operations {
             Subject::Bundle(bundle, goal) => self.find_for_bundle(bundle, goal),
             _ => {
                 let mut ids = self.by_subject.get(subject)?.iter().copied();
-                ids.find(|id| !self.awaits_barrier(*id))
+                ids.find(|id| self.all.get(id).is_some_and(Operation::can_be_shared))
             }
         }
     }
@@ -216,11 +228,8 @@ impl Operations {
     ) -> Option<OperationId> {
         let mut ids = self.by_bundle.get(bundle)?.iter();
         let found = ids.find(|id| {
-            // An operation that is finishing has passed its goal, and the bundle may have changed
-            // since.
             self.all.get(id).is_some_and(|operation| {
-                operation.finishing.is_none()
-                    && matches!(operation.awaited, Awaited::Entry(_) | Awaited::Goal)
+                operation.can_be_shared()
                     && matches!(&operation.subject, Subject::Bundle(_, goal) if is_match(goal))
             })
         });
@@ -238,7 +247,12 @@ impl Operations {
     /// Returns whether a conditional deletion has yet to append its entry.
     pub(crate) fn has_unsent_deletion(&self) -> bool {
         let mut ids = self.by_subject.values().flatten();
-        ids.any(|id| matches!(self.awaited(*id), Some(Awaited::Barrier(Some(_)))))
+        ids.any(|id| self.is_unsent_deletion(*id))
+    }
+
+    pub(crate) fn is_unsent_deletion(&self, id: OperationId) -> bool {
+        matches!(self.subject(id), Some(Subject::Deleted(_)))
+            && matches!(self.awaited(id), Some(Awaited::Barrier(Some(_))))
     }
 
     /// Returns the operations that will share the one for `subject`, once they have passed their

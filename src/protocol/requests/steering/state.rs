@@ -2,8 +2,8 @@
 //!
 //! A command must stop writing once its bundle has reached its goal, or it would undo later
 //! commands. It therefore continues only while it has seen every change of the row since its first
-//! effect. After a jump to a snapshot has hidden one, the command can still succeed, but it is
-//! superseded as soon as it needs another step.
+//! effect, and none has reached the goal. Otherwise, as after a jump to a snapshot has hidden one, the
+//! command can still succeed, but it is superseded as soon as it needs another step.
 //!
 //! A jump hides nothing if the bundle still has the fencing token that it had at the command's last
 //! step, because it has not been freed or assigned since. So a forced command still ends a `release`
@@ -44,8 +44,9 @@ pub(crate) struct Steering {
     may_have_acted: bool,
     /// Whether the command has left or withdrawn a stop order.
     has_notified: bool,
-    /// Whether a jump may have hidden that the bundle has reached the goal.
-    has_gap: bool,
+    /// Whether the bundle has reached the goal since the command has acted, or a jump may have hidden
+    /// that.
+    may_have_reached_goal: bool,
 }
 
 /// The work on a bundle that a steered command may interrupt.
@@ -77,7 +78,7 @@ impl Steering {
             is_in_flight: false,
             may_have_acted: false,
             has_notified: false,
-            has_gap: false,
+            may_have_reached_goal: false,
         }
     }
 
@@ -121,7 +122,7 @@ impl Steering {
             Some(expected) if !self.may_have_acted && (writes || self.has_written()) => {
                 Some(conflict(bundle, row, expected))
             }
-            unmet => (writes && (unmet.is_some() || self.has_gap)).then(superseded),
+            unmet => (writes && (unmet.is_some() || self.may_have_reached_goal)).then(superseded),
         }
     }
 
@@ -163,12 +164,12 @@ impl Steering {
             Resolution::Accepted { position } => {
                 self.expected = None;
                 self.may_have_acted = true;
-                self.has_gap = version != *position && !self.is_same_ownership(row);
+                self.may_have_reached_goal = version != *position && !self.is_same_ownership(row);
             }
             // Only a row that is older than the skipped entry shows that it changed nothing.
             Resolution::Skipped { position } if row.is_none() || Some(version) >= *position => {
                 self.may_have_acted = true;
-                self.has_gap |=
+                self.may_have_reached_goal |=
                     is_notice(last) || version != last.expected && !self.is_same_ownership(row);
             }
             // A request or a notice counts if it names the current version.
@@ -181,7 +182,9 @@ impl Steering {
     }
 
     /// Handles a change of the bundle's row, which may be the one that the command has requested.
-    pub(crate) fn on_change(&mut self, change: &RowChange) {
+    pub(crate) fn on_change(&mut self, change: &RowChange, reaches_goal: bool) {
+        // A command that waits for its notice or barrier does not look at the row meanwhile.
+        self.may_have_reached_goal |= reaches_goal && self.may_have_acted;
         let is_requested = self.last.as_ref().is_some_and(|last| {
             last.expected == Row::version_of(change.before.as_ref())
                 && last.next.as_ref() == change.after.as_ref().map(|row| &row.record)
@@ -198,7 +201,7 @@ impl Steering {
         };
         // Notices change no row, so equal rows do not show that none was skipped.
         let row = after.get(&last.bundle);
-        self.has_gap |=
+        self.may_have_reached_goal |=
             is_notice(last) || before.get(&last.bundle) != row && !self.is_same_ownership(row);
     }
 }
