@@ -79,7 +79,9 @@ impl Machine {
         // something, a signal overrides the mark instead.
         let is_empty = self.bundles.is_idle() && bundles_at(&self.view, &self.view.me).is_empty();
         self.ownership().cancel_handovers();
-        if is_empty && self.operations.waiting() + self.lookups.len() == 0 {
+        let is_unused = is_empty && self.operations.waiting() + self.lookups.len() == 0;
+        drain::supersede_own(&mut self.operations, &self.view, &mut self.output);
+        if is_unused {
             self.step_aside();
         } else {
             self.touch_own();

@@ -121,7 +121,8 @@ impl Machine {
             }
             let destination = row.record.destination().map(Destination::from_name);
             if row.record.holder().is_some() || destination.is_none_or(|to| to.broker().is_some()) {
-                // An own change has failed with another one of its entry, and is queued again.
+                // This broker's own change has failed only because it shared an entry with an
+                // invalid one, and is queued again.
                 if self.view.holder() != Some(&rejected.author) {
                     self.ownership().repeat_request(change, &row);
                 }

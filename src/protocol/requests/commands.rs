@@ -137,13 +137,15 @@ impl<'a> Requests<'a> {
         let session = drain::validate(self.destinations, view, &broker, expected)?;
         let drained = Holder::new(broker.clone(), session);
         let subject = Subject::Drained(broker, session);
+        // A broker knows what it holds itself, and when its drain ends, so the drain of a deploy needs
+        // no barrier. A shutdown repeats that drain, and must not fall behind a slow log.
+        let is_own = view.holder() == Some(&drained);
+        if is_own && let Some(&running) = self.operations.of_subject(&subject).first() {
+            return Ok(running);
+        }
         // An old table cannot show that an earlier drain has ended.
         let is_repeated = drain::is_marked(view, session);
-        // A broker knows what it holds itself, so the drain of a deploy needs no barrier.
-        let needs_barrier = view.holder() != Some(&drained)
-            || is_repeated
-            || self.operations.find(&subject).is_some();
-        let id = self.follow(subject, None, needs_barrier);
+        let id = self.follow(subject, None, !is_own || is_repeated);
         if !is_repeated {
             self.begin_drain(id, &drained);
         }

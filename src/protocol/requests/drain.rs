@@ -11,6 +11,7 @@ use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
+use crate::protocol::requests::goal::Subject;
 use crate::protocol::requests::operations::{Drain, Operations};
 use crate::protocol::requests::outgoing::{bundles_at, unsorted_bundles_at};
 use crate::protocol::session::view::BrokerView;
@@ -146,6 +147,16 @@ fn is_undrained(view: &BrokerView, drain: &Drain, session: SessionToken) -> bool
     drain.since.is_some_and(|since| {
         signal.is_set(&view.table, session) && view.version_of(&signal.namespace(session)) > since
     })
+}
+
+/// Ends the commands that drain this broker, whose drain has ended. The table shows that only later,
+/// and until then a new drain would share their success.
+pub(crate) fn supersede_own(operations: &mut Operations, view: &BrokerView, output: &mut Output) {
+    let Some(own) = view.holder() else { return };
+    let subject = Subject::Drained(own.broker.clone(), own.session);
+    for id in operations.of_subject(&subject).to_vec() {
+        operations.finish(output, id, &Answer::Superseded { row: None });
+    }
 }
 
 /// Checks all drains in progress. A drain is answered once its broker is empty and other brokers

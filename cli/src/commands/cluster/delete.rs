@@ -108,11 +108,15 @@ impl Delete {
             }
         };
         // An earlier deletion continues, even if this one is refused.
-        let is_live = |table: &Table| {
-            let mut phases = targets.iter().map(|it| table.namespace(&it.namespace));
-            phases.any(|phase| phase == Some(Phase::Live))
-        };
-        if outcome == Effect::Refused && !channel.read(is_live) {
+        let phases = channel.read(|table| {
+            Vec::from_iter(
+                targets
+                    .iter()
+                    .filter_map(|it| table.namespace(&it.namespace)),
+            )
+        });
+        let continues = !phases.is_empty() && !phases.contains(&Phase::Live);
+        if outcome == Effect::Refused && continues {
             (outcome, text) = (Effect::Open, self.describe_wait());
         }
         let done = deleted.len() == targets.len();

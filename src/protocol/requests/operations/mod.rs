@@ -92,14 +92,6 @@ struct Operation {
     finishing: Option<Box<Finishing>>,
 }
 
-impl Operation {
-    /// Returns whether another request for the same subject can wait for this operation. One that
-    /// is finishing has passed its goal, and its subject may have changed since.
-    const fn can_be_shared(&self) -> bool {
-        self.finishing.is_none() && matches!(self.awaited, Awaited::Entry(_) | Awaited::Goal)
-    }
-}
-
 impl Operations {
     /// Schedules the operations of a bundle to be checked before the current step ends.
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
@@ -205,10 +197,15 @@ impl Operations {
         match subject {
             Subject::Bundle(bundle, goal) => self.find_for_bundle(bundle, goal),
             _ => {
-                let mut ids = self.by_subject.get(subject)?.iter().copied();
-                ids.find(|id| self.all.get(id).is_some_and(Operation::can_be_shared))
+                let mut ids = self.of_subject(subject).iter().copied();
+                ids.find(|id| !self.awaits_barrier(*id))
             }
         }
+    }
+
+    /// Returns the operations for a subject that is a namespace or a broker, oldest first.
+    pub(crate) fn of_subject(&self, subject: &Subject) -> &[OperationId] {
+        self.by_subject.get(subject).map_or(&[], |ids| ids)
     }
 
     pub(crate) fn find_for_bundle(&self, bundle: &BundleId, goal: &Goal) -> Option<OperationId> {
@@ -228,8 +225,11 @@ impl Operations {
     ) -> Option<OperationId> {
         let mut ids = self.by_bundle.get(bundle)?.iter();
         let found = ids.find(|id| {
+            // An operation that is finishing has passed its goal, and the bundle may have changed
+            // since.
             self.all.get(id).is_some_and(|operation| {
-                operation.can_be_shared()
+                operation.finishing.is_none()
+                    && matches!(operation.awaited, Awaited::Entry(_) | Awaited::Goal)
                     && matches!(&operation.subject, Subject::Bundle(_, goal) if is_match(goal))
             })
         });

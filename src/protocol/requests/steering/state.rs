@@ -16,7 +16,7 @@ use crate::protocol::appends::Resolution;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::requests::barrier::conflict;
 use crate::protocol::requests::goal::Goal;
-use crate::state::{Change, Row};
+use crate::state::{Change, Row, State};
 use crate::table::{RowChange, Table, is_notice};
 use std::time::Duration;
 
@@ -183,8 +183,11 @@ impl Steering {
 
     /// Handles a change of the bundle's row, which may be the one that the command has requested.
     pub(crate) fn on_change(&mut self, change: &RowChange, reaches_goal: bool) {
-        // A command that waits for its notice or barrier does not look at the row meanwhile.
-        self.may_have_reached_goal |= reaches_goal && self.may_have_acted;
+        // A command that waits for its notice or barrier does not look at the row meanwhile. A
+        // release that leads to the goal may still need a stop order.
+        let state = change.after.as_ref().map(|row| row.record.state());
+        self.may_have_reached_goal |=
+            reaches_goal && self.may_have_acted && state != Some(State::Releasing);
         let is_requested = self.last.as_ref().is_some_and(|last| {
             last.expected == Row::version_of(change.before.as_ref())
                 && last.next.as_ref() == change.after.as_ref().map(|row| &row.record)

@@ -39,7 +39,7 @@ fn own_drain_does_not_share_the_success_of_one_that_has_ended() {
     until(|| hooks.are_running());
     scene.stop_reading();
     hooks.finish();
-    until(|| scene.state() == State::Owned);
+    until(|| scene.owner().is_some_and(|owner| owner != caller));
     let _ended = scene.caller.end_drain();
     // The transfer is refused until `red` has read the end of the drain.
     until(|| {
@@ -55,4 +55,49 @@ fn own_drain_does_not_share_the_success_of_one_that_has_ended() {
         0
     );
     assert_ne!(scene.owner(), Some(caller));
+}
+
+/// The tower layer repeats its drain at intervals, and awaits only the latest call.
+#[test]
+fn own_drain_that_is_repeated_does_not_wait_for_another_barrier() {
+    for is_drained_already in [false, true] {
+        let (scene, hooks) = Scene::at_owner(Config::default());
+        let caller = name("caller");
+        if is_drained_already {
+            scene.wait(scene.caller.drain(&caller)).unwrap();
+        }
+        hooks.hold();
+        scene.link.lock().holds_barriers = true;
+        scene.link.lock().held = Some(Vec::new());
+        let _first = scene.caller.drain(&caller);
+        until(|| hooks.are_running() || scene.link.lock().has_held_entries());
+        let latest = scene.caller.drain(&caller);
+        catch_up(&scene.caller);
+
+        if is_drained_already {
+            let mut link = scene.link.lock();
+            link.deliver(&scene.cluster);
+            // A barrier of the latest call would never arrive.
+            link.held = Some(Vec::new());
+        } else {
+            hooks.finish();
+        }
+        scene.wait(latest).unwrap();
+    }
+}
+
+#[test]
+fn own_drain_whose_barrier_is_late_does_not_undo_a_later_end_drain() {
+    let (scene, _) = Scene::at_owner(Config::default());
+    let caller = name("caller");
+    scene.wait(scene.caller.drain(&caller)).unwrap();
+    scene.link.lock().holds_barriers = true;
+    scene.link.lock().held = Some(Vec::new());
+    let repeated = scene.caller.drain(&caller);
+    until(|| scene.link.lock().has_held_entries());
+    scene.caller.end_drain().wait().unwrap();
+
+    scene.link.lock().deliver(&scene.cluster);
+    assert_superseded(scene.wait(repeated));
+    until(|| to_caller(scene.red.on(&whole())).wait_result().is_ok());
 }

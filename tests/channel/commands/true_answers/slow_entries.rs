@@ -3,46 +3,74 @@
 use super::*;
 use deedbook::KeyRange;
 
-#[test]
-fn suspend_whose_notice_is_slow_does_not_undo_a_later_resume() {
-    let Scene {
-        red,
-        blue,
-        caller,
-        link,
-        hooks,
-        cluster,
-        clock,
-    } = Scene::with_caller(manual_cluster_with(Duration::from_secs(60)), start_guest);
-    blue.close(LIMIT).wait().unwrap();
-    hooks.hold();
-    let suspended = caller
+/// Returns a scene in which `red` is the only broker, and whose leases are short enough to wait for.
+fn lone_broker() -> Scene {
+    let scene = Scene::with_caller(manual_cluster_with(Duration::from_secs(60)), start_guest);
+    scene.blue.close(LIMIT).wait().unwrap();
+    scene
+}
+
+fn suspend_patiently(caller: &Channel) -> Pending<CommandResult> {
+    caller
         .on(&whole())
         .within(Duration::from_secs(3_600))
-        .suspend();
-    until(|| hooks.are_running());
+        .suspend()
+}
+
+/// Ends the process and the session of a broker, without a handover.
+fn kill(broker: Channel, cluster: &Cluster) {
+    let session = broker.status().session.unwrap();
+    let ended = broker.closed();
+    drop(broker);
+    until(|| ended.get().is_some());
+    let _ = cluster.registry().leave(session);
+}
+
+#[test]
+fn suspend_whose_notice_is_slow_does_not_undo_a_later_resume() {
+    let scene = lone_broker();
+    let (caller, link, cluster) = (&scene.caller, &scene.link, &scene.cluster);
+    scene.hooks.hold();
+    let suspended = suspend_patiently(caller);
+    until(|| scene.hooks.are_running());
     // The only broker dies in its `release`, so the command leaves a stop order.
     link.lock().held = Some(Vec::new());
-    let session = red.status().session.unwrap();
-    let ended = red.closed();
-    drop(red);
-    advance_until(&clock, &[&caller], || ended.get().is_some());
-    let _ = cluster.registry().leave(session);
-    advance_until(&clock, &[&caller], || link.lock().has_held_entries());
+    kill(scene.red, cluster);
+    advance_until(&scene.clock, &[caller], || link.lock().has_held_entries());
 
     let green = start(Channel::join(cluster.clone(), name("green")));
-    let advance = |holds: &dyn Fn() -> bool| advance_until(&clock, &[&green, &caller], holds);
-    let state = || green.read(|table| table.state(&whole()));
-    advance(&|| state() == State::Assigning);
+    let advance = |holds: &dyn Fn() -> bool| advance_until(&scene.clock, &[&green, caller], holds);
+    advance(&|| green.read(|table| table.state(&whole())) == State::Assigning);
     let resumed = green.on(&whole()).resume();
     advance(&|| resumed.get().is_some());
     let served = resumed.wait_result().unwrap();
     caller.refresh(served.position).wait().unwrap();
 
-    link.lock().deliver(&cluster);
+    link.lock().deliver(cluster);
     advance(&|| suspended.get().is_some());
     assert_superseded(suspended.wait_result());
     assert_eq!(Some(here(&green, 0).fence()), served.fence);
+}
+
+#[test]
+fn suspend_leaves_a_stop_order_although_another_one_has_begun_the_release() {
+    let scene = lone_broker();
+    let (caller, link) = (&scene.caller, &scene.link);
+    scene.hooks.hold();
+    let _hung = scene.red.split(&whole(), Cuts::bundles(2).unwrap());
+    until(|| scene.hooks.are_running());
+    scene.sync();
+    // The command has the split cancelled, but does not see that in time for its next step.
+    link.lock().stops_reading_at_change = true;
+    let suspended = suspend_patiently(caller);
+    until(|| scene.state() == State::Owned);
+    let _rival = scene.red.on(&whole()).suspend();
+    until(|| scene.state() == State::Releasing);
+
+    kill(scene.red, &scene.cluster);
+    link.lock().stops_reading = false;
+    advance_until(&scene.clock, &[caller], || suspended.get().is_some());
+    suspended.wait_result().unwrap();
 }
 
 #[test]
