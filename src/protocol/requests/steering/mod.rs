@@ -290,7 +290,10 @@ impl Requests<'_> {
             && !is_stopped(&row.record);
         // Under protocol version 1, the next broker may well be too old to know such orders.
         if !needs_order || !view.has_offers() {
-            return None;
+            // A broker that has started obeys the order. A change by this command would still apply
+            // after a later command has withdrawn that order, because a notice changes no version.
+            let is_ordered = steering.has_notified() && !is_stopped(&row.record);
+            return is_ordered.then_some(Step::Wait);
         }
         if standing < Some(order) {
             return Some(Step::Notify(notice));

@@ -75,10 +75,8 @@ fn own_drain_that_is_repeated_does_not_wait_for_another_barrier() {
         catch_up(&scene.caller);
 
         if is_drained_already {
-            let mut link = scene.link.lock();
-            link.deliver(&scene.cluster);
             // A barrier of the latest call would never arrive.
-            link.held = Some(Vec::new());
+            scene.link.lock().deliver_and_hold(&scene.cluster);
         } else {
             hooks.finish();
         }

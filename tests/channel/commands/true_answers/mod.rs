@@ -42,9 +42,19 @@ impl Link {
 
     /// Appends the entries that are held, and holds no more.
     fn deliver(&mut self, cluster: &Cluster) {
-        for (append, completer) in self.held.take().into_iter().flatten() {
-            completer.complete(cluster.log().append(append).wait().unwrap());
+        self.deliver_and_hold(cluster);
+        self.held = None;
+    }
+
+    /// Appends the entries that are held, and holds later ones. Returns the last one's position.
+    fn deliver_and_hold(&mut self, cluster: &Cluster) -> Position {
+        let mut last = Position::ZERO;
+        for (append, completer) in self.held.replace(Vec::new()).into_iter().flatten() {
+            let result = cluster.log().append(append).wait().unwrap();
+            last = result.as_ref().map_or(last, |appended| appended.position);
+            completer.complete(result);
         }
+        last
     }
 }
 

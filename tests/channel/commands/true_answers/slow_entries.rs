@@ -52,6 +52,37 @@ fn suspend_whose_notice_is_slow_does_not_undo_a_later_resume() {
     assert_eq!(Some(here(&green, 0).fence()), served.fence);
 }
 
+/// A notice does not change the version of its row, so a change that is older than it still applies.
+#[test]
+fn suspend_whose_stop_order_is_withdrawn_does_not_undo_that_resume() {
+    let scene = lone_broker();
+    let (caller, link, cluster) = (&scene.caller, &scene.link, &scene.cluster);
+    kill(scene.red, cluster);
+    until(|| caller.members().session_of(&name("red")).is_none());
+    link.lock().held = Some(Vec::new());
+    let suspended = suspend_patiently(caller);
+    until(|| link.lock().has_held_entries());
+
+    // The new broker waits for the lease of the dead owner before it obeys the order.
+    let green = start(Channel::join(cluster.clone(), name("green")));
+    until(|| caller.members().session_of(&name("green")).is_some());
+    let order = link.lock().deliver_and_hold(cluster);
+    for channel in [caller, &green] {
+        channel.refresh(order).wait().unwrap();
+        catch_up(channel);
+    }
+    let resumed = green
+        .on(&whole())
+        .within(Duration::from_secs(3_600))
+        .resume();
+    assert_superseded(suspended.wait_result());
+
+    link.lock().deliver(cluster);
+    advance_until(&scene.clock, &[&green], || resumed.get().is_some());
+    let served = resumed.wait_result().unwrap();
+    assert_eq!(Some(here(&green, 0).fence()), served.fence);
+}
+
 #[test]
 fn suspend_leaves_a_stop_order_although_another_one_has_begun_the_release() {
     let scene = lone_broker();
