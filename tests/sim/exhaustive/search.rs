@@ -10,7 +10,7 @@ use std::hash::{BuildHasher, RandomState};
 
 /// The most states to explore. A scope with more is too large, or the protocol never becomes
 /// quiescent in it.
-const STATES_MAX: usize = 2_000_000;
+const STATES_MAX: usize = 10_000_000;
 
 /// The most actions in one random run. A longer run is taken to never become quiescent.
 const RUN_LENGTH_MAX: usize = 500;
