@@ -127,9 +127,12 @@ impl<'a> Liveness<'a> {
         brokers.into_iter().chain(first).collect()
     }
 
-    /// Advances time until every wanted bundle with a healthy broker is served, and the cluster has
-    /// been undisturbed for longer than a failover or a command can take. Fails if service is late
-    /// or interrupted, or if a broker that cannot read the log stays ready or leads.
+    /// Advances time until the cluster has been undisturbed for longer than a failover or a command can
+    /// take, and every wanted bundle with a healthy broker has been served since. Fails if service is
+    /// late or interrupted, or if a broker that cannot read the log stays ready or leads.
+    ///
+    /// The bundles need not be served at the same moment. A drained broker keeps trying to hand its
+    /// bundles over, so if all other brokers hang, some of many bundles are always on their way.
     fn watch_service(&mut self) -> Result<(), Box<Failure>> {
         let config = self.cluster.world.config.clone();
         let mut watch = Orphans::bound(&config).max(config.command_limit) + config.session_ttl * 2;
@@ -146,12 +149,13 @@ impl<'a> Liveness<'a> {
                 .advance_observed(config.session_ttl, self.observe)?;
             let stable_since = self.cluster.checkers.undisturbed_since();
             let stable_for = self.cluster.now().since(stable_since);
-            let waiting = self.cluster.checkers.check_availability(
+            let oldest_outage = self.cluster.checkers.check_availability(
                 &self.cluster.world,
                 &self.cluster.faults,
                 stable_since,
             );
-            let waiting = waiting.map_err(|violation| self.cluster.failure(violation))?;
+            let oldest_outage =
+                oldest_outage.map_err(|violation| self.cluster.failure(violation))?;
             // Within the command timeout, earlier commands may still move bundles.
             if stable_for > config.command_limit {
                 let result = self.check_still_served(&settled);
@@ -160,7 +164,9 @@ impl<'a> Liveness<'a> {
             } else {
                 settled.clear();
             }
-            if waiting == 0 && stable_for >= watch {
+            if stable_for >= watch
+                && oldest_outage.is_none_or(|since| since > stable_since.after(watch))
+            {
                 break;
             }
         }

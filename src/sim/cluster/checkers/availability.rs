@@ -97,15 +97,14 @@ impl Availability {
     }
 
     /// Checks that no wanted bundle has been unserved for longer than `bound` allows, and returns
-    /// how many are still waiting. Time before `stable_since` does not count. `bound` returns
+    /// when the oldest current outage began. Time before `stable_since` does not count. `bound` returns
     /// `None` for a bundle that is served or has no healthy broker.
     pub(in crate::sim) fn check(
         &mut self,
         now: Tick,
         stable_since: Tick,
         bound: impl Fn(&BundleId) -> Option<Duration>,
-    ) -> Result<usize, Violation> {
-        let mut waiting = 0;
+    ) -> Result<Option<Tick>, Violation> {
         for (bundle, outage) in &mut self.wanted {
             let Some(allowed) = bound(bundle) else {
                 *outage = None;
@@ -125,9 +124,8 @@ impl Availability {
                     allowed,
                 });
             }
-            waiting += 1;
         }
-        Ok(waiting)
+        Ok(self.wanted.values().flatten().map(|it| it.since).min())
     }
 }
 
@@ -165,7 +163,10 @@ mod tests {
     fn waiting(availability: &mut Availability, now: u64, stable_since: u64) -> Option<usize> {
         let now = Tick::from_nanos(now);
         let stable_since = Tick::from_nanos(stable_since);
-        availability.check(now, stable_since, |_| Some(BOUND)).ok()
+        let oldest = availability
+            .check(now, stable_since, |_| Some(BOUND))
+            .ok()?;
+        Some(oldest.into_iter().count())
     }
 
     #[test]

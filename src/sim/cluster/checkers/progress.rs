@@ -79,14 +79,14 @@ impl Checkers {
     }
 
     /// Checks that no wanted bundle has been unserved for too long, ignoring time before
-    /// `stable_since`. Returns how many are still unserved although a healthy broker could serve
-    /// them.
+    /// `stable_since`. Returns when the oldest current outage began, among the bundles that a healthy
+    /// broker could serve.
     pub(in crate::sim) fn check_availability(
         &mut self,
         world: &World,
         faults: &ActiveFaults,
         stable_since: Tick,
-    ) -> Result<usize, Violation> {
+    ) -> Result<Option<Tick>, Violation> {
         let stable_since = stable_since.max(faults.broken_hooks().changed_at());
         // A partition must run without being asked for, even after it was unloaded.
         for partition in world.jobs.partitions() {
