@@ -248,6 +248,11 @@ impl Bundles {
             && let Transition::Released { .. } | Transition::PassedOn { .. } =
                 Transition::decode(change, None, Some(&view.me), &view.table)
         {
+            // The `release` of an earlier session can still run. It has no timeout once it is overdue.
+            if self.stage(bundle) == Some(&Stage::Releasing) && !self.is_overdue(bundle) {
+                let cause = "the next assignment did not wait for `release`";
+                self.losses.record(view, bundle, cause);
+            }
             self.runs.expire(bundle);
             self.touch_with_waiting(bundle.clone());
         }

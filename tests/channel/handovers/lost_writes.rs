@@ -3,6 +3,7 @@
 use crate::setup::*;
 use deedbook::channel::{Builder, Ignore};
 use deedbook::protocol::Config;
+use deedbook::state::Record;
 use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, CommandError, Completion, Cuts, Fence, HookError,
     KeyRange, OwnershipHandler,
@@ -171,4 +172,33 @@ fn split_and_merge_report_a_release_that_was_cut_short() {
             assert_lists_loss(&a, hung, "timed out");
         }
     }
+}
+
+#[test]
+fn forced_command_that_passes_an_assignment_on_reports_the_release_that_it_waited_for() {
+    let (cluster, clock) = manual_cluster_with(Duration::from_secs(60));
+    let mut config = Config::default();
+    config.hook_limit = Duration::from_secs(3_600);
+    let handler = HangingFlush {
+        bundle: whole(),
+        kept: Mutex::default(),
+    };
+    let builder = Channel::join(cluster.clone(), name("a")).config(config);
+    let a = start(builder.handler(handler));
+    a.place(&whole()).wait_result().unwrap();
+    // The next session gets the bundle again, while the `release` of the first one hangs.
+    cluster
+        .registry()
+        .leave(a.status().session.unwrap())
+        .unwrap();
+    advance_until(&clock, &[&a], || {
+        a.row(&whole()).unwrap().record
+            == Record::Assigning {
+                destination: name("a"),
+            }
+    });
+    assert!(!has_problem(&a, "writes may be lost"));
+
+    a.on(&whole()).force_unload().wait_result().unwrap();
+    assert_lists_loss(&a, &whole(), "did not wait for `release`");
 }
