@@ -10,6 +10,11 @@
 //! A command takes its first step at once, so that a broker's commands keep their order. If its table
 //! calls for none, it waits for a [barrier](super::barrier). [`state`] decides whether it may still
 //! write.
+//!
+//! One repetition remains (chaos seed 20517). A notice changes no version, so only the log keeps an
+//! entry that is sent again from counting twice, and only until it has trimmed the first copy. If the
+//! answer is lost, and the broker reads nothing until that trim, its notice can undo a later one.
+//! Never sending a notice again would fail the command at every lost answer instead.
 
 pub(super) mod state;
 
