@@ -18,6 +18,9 @@ pub(in crate::sim) struct Availability {
     /// The bundles that must be served, each with its current outage if it was seen unserved
     /// although a healthy broker could serve it.
     wanted: BTreeMap<BundleId, Option<Outage>>,
+    /// The partitions that are wanted only because their job runs. They were unloaded or never
+    /// assigned, so the log does not show them as wanted.
+    unrequested: BTreeSet<BundleId>,
     /// The bundles and row versions whose next change may legitimately leave the bundle free, as
     /// after a request to unload it.
     may_free: BTreeSet<(BundleId, Position)>,
@@ -55,6 +58,15 @@ impl Availability {
     /// Requires `bundle` to be served from now on.
     pub(in crate::sim) fn want(&mut self, bundle: &BundleId) {
         self.wanted.entry(bundle.clone()).or_default();
+        self.unrequested.remove(bundle);
+    }
+
+    /// Requires a partition to be served, even if nobody has asked for it.
+    pub(in crate::sim) fn want_partition(&mut self, partition: &BundleId) {
+        if !self.wanted.contains_key(partition) {
+            self.wanted.insert(partition.clone(), None);
+            self.unrequested.insert(partition.clone());
+        }
     }
 
     /// Allows the change that follows this version of a row to leave the bundle free.
@@ -98,15 +110,16 @@ impl Availability {
 
     /// Checks that no wanted bundle has been unserved for longer than `bound` allows, and returns
     /// when the oldest current outage began. Time before `stable_since` does not count. `bound` returns
-    /// `None` for a bundle that is served or has no healthy broker.
+    /// `None` for a bundle that is served or has no healthy broker. Its second argument is whether the
+    /// bundle was requested or assigned since it was last unloaded.
     pub(in crate::sim) fn check(
         &mut self,
         now: Tick,
         stable_since: Tick,
-        bound: impl Fn(&BundleId) -> Option<Duration>,
+        bound: impl Fn(&BundleId, bool) -> Option<Duration>,
     ) -> Result<Option<Tick>, Violation> {
         for (bundle, outage) in &mut self.wanted {
-            let Some(allowed) = bound(bundle) else {
+            let Some(allowed) = bound(bundle, !self.unrequested.contains(bundle)) else {
                 *outage = None;
                 continue;
             };
@@ -164,7 +177,7 @@ mod tests {
         let now = Tick::from_nanos(now);
         let stable_since = Tick::from_nanos(stable_since);
         let oldest = availability
-            .check(now, stable_since, |_| Some(BOUND))
+            .check(now, stable_since, |_, _| Some(BOUND))
             .ok()?;
         Some(oldest.into_iter().count())
     }
@@ -179,6 +192,30 @@ mod tests {
         let at = |availability: &mut _| [0, 10, 11].map(|now| waiting(availability, now, 0));
         assert_eq!(at(&mut dropped), [Some(1), Some(1), None]);
         assert_eq!(at(&mut unloaded), [Some(0); 3]);
+    }
+
+    #[test]
+    fn partition_that_was_dropped_stays_requested() {
+        for is_unloaded in [false, true] {
+            let mut availability = assigned();
+            if is_unloaded {
+                availability.may_free(&bundle(), Position::new(2));
+            }
+            availability.changed(&bundle(), Position::new(2), Some(&Record::Free));
+            availability.want_partition(&bundle());
+            let if_requested = |_: &_, is_requested: bool| is_requested.then_some(BOUND);
+            let outage = availability.check(Tick::ZERO, Tick::ZERO, if_requested);
+            assert_eq!(outage.unwrap().is_some(), !is_unloaded);
+        }
+    }
+
+    #[test]
+    fn oldest_outage_is_reported() {
+        let mut availability = assigned();
+        assert_eq!(waiting(&mut availability, 3, 0), Some(1));
+        availability.want(&"t/m/0x00000000_0xffffffff".parse().unwrap());
+        let oldest = availability.check(Tick::from_nanos(5), Tick::ZERO, |_, _| Some(BOUND));
+        assert_eq!(oldest.unwrap(), Some(Tick::from_nanos(3)));
     }
 
     #[test]

@@ -91,15 +91,17 @@ impl Checkers {
         // A partition must run without being asked for, even after it was unloaded.
         for partition in world.jobs.partitions() {
             if world.table().destination(&partition) != Some(Destination::Suspended) {
-                self.availability.want(&partition);
+                self.availability.want_partition(&partition);
             }
         }
         let running = world.running_nodes();
         let service = Service::new(world, faults);
         self.availability
-            .check(world.now(), stable_since, |bundle| {
+            .check(world.now(), stable_since, |bundle, is_requested| {
+                // A drained broker is the last resort only for what the log shows as wanted (I11).
+                let is_eligible = |node: &Node| is_requested || !service.is_drained(node);
                 let waits = service.server_of(&running, bundle).is_none()
-                    && service.can_be_served(&running, bundle);
+                    && service.can_be_served_by(&running, bundle, is_eligible);
                 waits.then(|| service.availability_bound(&running, bundle))
             })
     }

@@ -9,7 +9,7 @@ use crate::sim::cluster::broker::node::Node;
 use crate::sim::cluster::faults::active::ActiveFaults;
 use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
 use crate::sim::cluster::world::World;
-use crate::state::{OFFERS_SINCE, Phase, Record, State, View};
+use crate::state::{OFFERS_SINCE, Phase, Record, View};
 use std::time::Duration;
 
 /// The longest backoff that the availability check allows between attempts to open a bundle, as a
@@ -90,27 +90,20 @@ impl<'a> Service<'a> {
             && node.link.passes_health_check(self.world.now())
             && !node.is_closing
             && !self.world.jobs.fails(&node.broker, bundle)
-            && !self.stays_empty(node, bundle)
+            && (self.world.upgrade.behavior().serves_as_last_resort || !self.is_drained(node))
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
             && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
     }
 
-    /// Returns whether a process is drained, and does not take `bundle` in that state. With the legacy
-    /// behaviour it takes none. Otherwise it is the last resort only for bundles that the log shows
-    /// as wanted, which a job's partition is not once it is unloaded.
-    ///
-    /// The drain is read from the log, so that a broker that wrongly believes it is drained is still
-    /// caught.
-    fn stays_empty(&self, node: &Node, bundle: &BundleId) -> bool {
+    /// Returns whether a process is drained. The drain is read from the log, so that a broker that
+    /// wrongly believes it is drained is still caught.
+    pub(super) fn is_drained(&self, node: &Node) -> bool {
         let mut sessions = self.world.members().sessions().iter();
-        let is_unloaded_partition = self.world.jobs.has_partition(bundle)
-            && self.world.table().state(bundle) == State::Free;
-        (is_unloaded_partition || !self.world.upgrade.behavior().serves_as_last_resort)
-            && sessions.any(|(session, info)| {
-                info.broker == node.broker
-                    && info.draining
-                    && !SessionSignal::Undrained.is_set(self.world.table(), *session)
-            })
+        sessions.any(|(session, info)| {
+            info.broker == node.broker
+                && info.draining
+                && !SessionSignal::Undrained.is_set(self.world.table(), *session)
+        })
     }
 
     /// Whether a process can use the log and the registry.
