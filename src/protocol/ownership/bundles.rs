@@ -17,6 +17,8 @@ use crate::table::{Destination, RowChange, Transition};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+const RELEASE_CUT_SHORT: &str = "a forced command did not wait for `release`";
+
 /// The records of the local bundles, their failures, and the bundles to reconcile.
 #[derive(Debug, Default)]
 pub(crate) struct Bundles {
@@ -250,8 +252,7 @@ impl Bundles {
         {
             // The `release` of an earlier session can still run. It has no timeout once it is overdue.
             if self.stage(bundle) == Some(&Stage::Releasing) && !self.is_overdue(bundle) {
-                let cause = "the next assignment did not wait for `release`";
-                self.losses.record(view, bundle, cause);
+                self.losses.record(view, bundle, RELEASE_CUT_SHORT);
             }
             self.runs.expire(bundle);
             self.touch_with_waiting(bundle.clone());
@@ -391,8 +392,7 @@ impl Bundles {
         } else if !self.runs.cut_release_short(bundle) {
             return false;
         }
-        self.losses
-            .record(view, bundle, "a forced command did not wait for `release`");
+        self.losses.record(view, bundle, RELEASE_CUT_SHORT);
         self.touch(bundle);
         true
     }
