@@ -172,7 +172,7 @@ impl<'a> Cleanup<'a> {
         }
         // A bundle that was leaving anyway does not wait for its broker to come back.
         let grace = match row.record.state() {
-            State::Owned => view.config.reclaim_grace,
+            State::Owned if view.stop_order(bundle).is_none() => view.config.reclaim_grace,
             _ => Duration::ZERO,
         };
         let wait = view.takeover_delay(holder).saturating_add(grace);

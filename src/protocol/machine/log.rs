@@ -90,6 +90,9 @@ impl Machine {
                 self.operations.on_unreleased(view, bundle, owner);
             }
         }
+        if view.stop_order(bundle).is_some() {
+            self.schedule_cleanup(Duration::ZERO);
+        }
         if !matches!(notice, Some((Notice::Requested, _))) {
             return;
         }

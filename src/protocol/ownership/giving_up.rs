@@ -158,7 +158,7 @@ impl Ownership<'_> {
         }
     }
 
-    /// Takes a bundle out of service without opening it.
+    /// Takes a bundle out of service without serving it.
     pub(super) fn follow_stop_order(
         &mut self,
         bundle: &BundleId,
@@ -171,7 +171,12 @@ impl Ownership<'_> {
             // Only the leader can redirect a release, so it takes what an earlier session holds.
             Want::Nothing | Want::TakeOver(_) => {}
             Want::Split(_) => self.cancel_change(bundle, row),
-            Want::Take | Want::Serve => self.append_step(bundle, row, releasing(row, destination)),
+            Want::Take | Want::Serve => {
+                let next = releasing(row, destination);
+                if self.bundles.may_reassign(bundle, &next) {
+                    self.append_step(bundle, row, next);
+                }
+            }
             Want::Release(next) => self.finish_release(bundle, row, next),
         }
     }

@@ -125,7 +125,7 @@ impl Ownership<'_> {
 
     /// Compares what the row wants with the stage of the hooks, and takes the next step.
     fn follow_row(&mut self, bundle: &BundleId, row: Option<&Row>, stage: Option<&Stage>) {
-        let want = Want::of(self.view, row);
+        let mut want = Want::of(self.view, row);
         let Some(stage) = stage else {
             let delayed_since = self.bundles.take_delay(bundle, row);
             let since = delayed_since.unwrap_or(self.view.now);
@@ -134,6 +134,13 @@ impl Ownership<'_> {
             }
             return;
         };
+        // A confirmation would end a stop order, so the bundle is closed although it is assigned.
+        if let (Want::Take, Some(row)) = (want, row)
+            && let Some(order) = self.view.stop_order(bundle)
+        {
+            self.follow_stop_order(bundle, row, want, order);
+            want = Want::Nothing;
+        }
         if let Stage::Splitting { .. } = stage {
             self.while_split_runs(bundle, row, want);
         }

@@ -11,10 +11,14 @@
 //! calls for none, it waits for a [barrier](super::barrier). [`state`] decides whether it may still
 //! write.
 //!
-//! One repetition remains (chaos seed 20517). A notice changes no version, so only the log keeps an
-//! entry that is sent again from counting twice, and only until it has trimmed the first copy. If the
-//! answer is lost, and the broker reads nothing until that trim, its notice can undo a later one.
-//! Never sending a notice again would fail the command at every lost answer instead.
+//! A notice changes no version, which leaves two limits:
+//!
+//! - Only the log keeps a notice that is sent again from counting twice, and only until it has trimmed
+//!   the first copy. If the answer is lost, and the caller reads nothing until that trim, its notice can
+//!   undo a later one (chaos seed 20517). Never sending a notice again would fail the command at every
+//!   lost answer instead.
+//! - A process that has lost its session during `acquire` can join again, and confirm the assignment
+//!   before it has read the order. That confirmation ends the order.
 
 pub(super) mod state;
 

@@ -3,6 +3,7 @@
 mod drains;
 mod lag;
 mod slow_entries;
+mod stop_orders;
 
 use crate::gated_log::compact;
 use crate::setup::*;
@@ -183,9 +184,7 @@ impl Scene {
         wait_until_leader(&red);
         until(|| red.status().rules_version > 1);
         let blue = start(Channel::join(cluster.clone(), name("blue")));
-        let log = FaultyLog::new(cluster.log().clone(), SharedLink::default());
-        let link = Arc::clone(&log.faults.0);
-        let linked = Cluster::on(log, cluster.registry().clone(), clock.clone());
+        let (linked, link) = linked(&cluster, &clock);
         let caller = start_caller(linked);
         let scene = Self {
             red,
@@ -269,8 +268,25 @@ impl Scene {
     }
 }
 
+/// Returns the same cluster, behind a connection to the log that the test controls.
+fn linked(cluster: &Cluster, clock: &Arc<ManualClock>) -> (Cluster, Arc<Mutex<Link>>) {
+    let log = FaultyLog::new(cluster.log().clone(), SharedLink::default());
+    let link = Arc::clone(&log.faults.0);
+    let linked = Cluster::on(log, cluster.registry().clone(), clock.clone());
+    (linked, link)
+}
+
 fn start_guest(cluster: Cluster) -> Channel {
     start(Channel::guest(cluster, name("caller")))
+}
+
+/// Ends the process and the session of a broker, without a handover.
+fn kill(broker: Channel, cluster: &Cluster) {
+    let session = broker.status().session.unwrap();
+    let ended = broker.closed();
+    drop(broker);
+    until(|| ended.get().is_some());
+    let _ = cluster.registry().leave(session);
 }
 
 type Command = fn(BundleCommand<'_>) -> Pending<CommandResult>;

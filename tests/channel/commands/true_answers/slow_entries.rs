@@ -17,15 +17,6 @@ fn suspend_patiently(caller: &Channel) -> Pending<CommandResult> {
         .suspend()
 }
 
-/// Ends the process and the session of a broker, without a handover.
-fn kill(broker: Channel, cluster: &Cluster) {
-    let session = broker.status().session.unwrap();
-    let ended = broker.closed();
-    drop(broker);
-    until(|| ended.get().is_some());
-    let _ = cluster.registry().leave(session);
-}
-
 #[test]
 fn suspend_whose_notice_is_slow_does_not_undo_a_later_resume() {
     let scene = lone_broker();
