@@ -134,7 +134,7 @@ impl Ownership<'_> {
             }
             return;
         };
-        // A confirmation would end a stop order, so the bundle is closed although it is assigned.
+        // Confirming the assignment would end a stop order, so the bundle is released instead.
         if let (Want::Take, Some(row)) = (want, row)
             && let Some(order) = self.view.stop_order(bundle)
         {
