@@ -19,6 +19,20 @@ impl OwnershipHandler for SlowAcquire {
     }
 }
 
+/// Gives `guest` a member list without `red` that is newer than the bundle's row. A command leaves an
+/// order only if it has such a list.
+fn see_red_leave(guest: &Channel, leave: impl FnOnce()) {
+    let is_listed = || guest.members().session_of(&name("red")).is_some();
+    until(|| {
+        is_listed()
+            && guest
+                .row(&whole())
+                .is_some_and(|row| row.record != Record::Free)
+    });
+    leave();
+    until(|| !is_listed());
+}
+
 /// A guest, and the only broker, which has lost its session while it opens the bundle.
 struct Opening {
     broker: Channel,
@@ -48,15 +62,18 @@ impl Opening {
         let _placed = broker.place(&whole());
         until(|| acquire.are_running());
 
-        broker_link.lock().stops_reading = true;
-        let session = broker.status().session.unwrap();
-        cluster.registry().leave(session).unwrap();
         let (of_guest, guest_link) = linked(&cluster, &clock);
+        let guest = start_guest(of_guest);
+        broker_link.lock().stops_reading = true;
+        see_red_leave(&guest, || {
+            let session = broker.status().session.unwrap();
+            cluster.registry().leave(session).unwrap();
+        });
         Self {
             broker,
             broker_link,
             acquire,
-            guest: start_guest(of_guest),
+            guest,
             guest_link,
             cluster,
             clock,
@@ -127,10 +144,10 @@ fn order_does_not_wait_for_the_dead_owner_to_reclaim_its_bundle() {
             let red = join("red");
             until(|| red.status().rules_version > 1);
             red.place(&whole()).wait_result().unwrap();
-            kill(red, &cluster);
-
             let (of_guest, link) = linked(&cluster, &clock);
             let guest = start_guest(of_guest);
+            see_red_leave(&guest, || kill(red, &cluster));
+
             link.lock().held = Some(Vec::new());
             let stopped = command(guest.on(&whole()));
             advance_until(&clock, &[&guest], || link.lock().has_held_entries());
