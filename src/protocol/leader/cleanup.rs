@@ -4,6 +4,9 @@
 //! The leader takes bundles from dead holders only; it never interferes with one that is slow.
 //! Each change names the version that the leader saw. If another
 //! change came first, the leader reads what won and decides again.
+//!
+//! A command that changes the row of an orphan starts no round. If that orphan waits for
+//! `reclaim_grace`, the command can therefore take up to a `monitor_interval`.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, IdMap, Namespace};
