@@ -5,6 +5,7 @@ use super::Violation;
 use crate::ids::{BundleId, Position};
 use crate::protocol::{Action, Answer, Protocol, Refused, Request, Ticket};
 use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::world::World;
 use crate::state::Record;
 use std::collections::BTreeMap;
 
@@ -55,9 +56,10 @@ impl Overload {
 
     /// Checks that no bundle is still free and unchanged after this process answered a request for
     /// it with `Unknown` or `NotReady`. Skips a process that has constraints or may not receive
-    /// bundles.
+    /// bundles, and a bundle whose namespace no running process serves.
     pub(in crate::sim) fn check_quiescent(
         &self,
+        world: &World,
         node: NodeId,
         protocol: &Protocol,
     ) -> Result<(), Violation> {
@@ -68,6 +70,7 @@ impl Overload {
         }
         let mut own = self.open.iter().filter(|((other, _), _)| *other == node);
         let left = own.find_map(|((_, bundle), version)| {
+            world.servers_of(bundle.namespace()).next()?;
             (protocol.table().get(bundle)?.version == *version).then(|| bundle.clone())
         });
         let broker = protocol.broker().clone();

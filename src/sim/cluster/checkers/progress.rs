@@ -153,7 +153,7 @@ impl Checkers {
                 .fold
                 .check(&node.broker, node.protocol.table())?;
             self.overload
-                .check_quiescent(NodeId(index), &node.protocol)?;
+                .check_quiescent(world, NodeId(index), &node.protocol)?;
             self.hooks.check_quiescent(NodeId(index), &node.protocol)?;
         }
         match self.answers.first_open() {
