@@ -90,6 +90,7 @@ impl Machine {
                 self.operations.on_unreleased(view, bundle, owner);
             }
         }
+        // The order ends the grace of an orphan, which the leader would notice only in its next round.
         if view.stop_order(bundle).is_some() {
             self.schedule_cleanup(Duration::ZERO);
         }

@@ -173,6 +173,7 @@ impl Ownership<'_> {
             Want::Split(_) => self.cancel_change(bundle, row),
             Want::Take | Want::Serve => {
                 let next = releasing(row, destination);
+                // A suspension waits until the bundle is closed here.
                 if self.bundles.may_reassign(bundle, &next) {
                     self.append_step(bundle, row, next);
                 }
