@@ -18,6 +18,7 @@ mod status;
 
 // Fixtures.
 mod gated_log;
+mod gated_registry;
 mod held_hooks;
 mod runtimes;
 mod setup;

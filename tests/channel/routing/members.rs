@@ -1,17 +1,17 @@
 //! Readiness, routing and the member list, as a service uses them.
 
+use crate::gated_registry::{Call, GatedRegistry};
 use crate::setup::pause;
 use deedbook::channel::{
     Channel, Cluster, CommandError, Completion, Ignore, Loss, NotServed, OwnershipHandler, Route,
 };
 use deedbook::clock::ManualClock;
-use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, KeyRange, LogId, SessionToken, Topic};
-use deedbook::log::{Members, MemoryLog};
+use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, LogId, Topic};
+use deedbook::log::MemoryLog;
 use deedbook::pending::Abandoned;
 use deedbook::protocol::{Config, Mine};
-use deedbook::registry::{Error, LogRegistry, Registry};
+use deedbook::registry::LogRegistry;
 use deedbook::state::Rejection;
-use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -119,66 +119,20 @@ fn request_is_served_here_or_sent_to_the_owner() {
     assert_eq!(owner.broker, Some(broker("b")));
 }
 
-/// A registry that begins and renews no session while the test holds the gate.
-#[derive(Debug)]
-struct Gated {
-    inner: LogRegistry,
-    gate: Mutex<()>,
-}
-
-impl Registry for Gated {
-    fn ttl(&self) -> Duration {
-        self.inner.ttl()
-    }
-
-    fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error> {
-        let _open = self.gate.lock();
-        self.inner.register(broker)
-    }
-
-    fn renew(&self, session: SessionToken) -> Result<(), Error> {
-        let _open = self.gate.lock();
-        self.inner.renew(session)
-    }
-
-    fn members(&self) -> Result<Members, Error> {
-        self.inner.members()
-    }
-
-    fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error> {
-        self.inner.campaign(session)
-    }
-
-    fn drain(&self, session: SessionToken) -> Result<(), Error> {
-        self.inner.drain(session)
-    }
-
-    fn resign(&self, epoch: Epoch) -> Result<(), Error> {
-        self.inner.resign(epoch)
-    }
-
-    fn leave(&self, session: SessionToken) -> Result<(), Error> {
-        self.inner.leave(session)
-    }
-}
-
 #[test]
 fn broker_is_ready_only_with_a_valid_lease() {
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let ttl = Duration::from_secs(3600);
-    let registry = Arc::new(Gated {
-        inner: LogRegistry::new(log.clone(), clock.clone(), ttl),
-        gate: Mutex::new(()),
-    });
+    let registry = GatedRegistry::new(Arc::new(LogRegistry::new(log.clone(), clock.clone(), ttl)));
     let cluster = Cluster::on(log, registry.clone(), clock.clone());
 
-    let closed = registry.gate.lock();
+    registry.block(&[Call::Register, Call::Renew]);
     let builder = Channel::join(cluster, broker("a"));
     let a = builder.start().unwrap();
     let ready = a.ready();
     assert_eq!(ready.get(), None, "it has no session");
-    drop(closed);
+    registry.block(&[]);
     assert_eq!(ready.wait_for(LIMIT), Some(Ok(())));
 
     let created = a.create_namespace(topic().namespace(), None);
@@ -189,7 +143,7 @@ fn broker_is_ready_only_with_a_valid_lease() {
     let lost = served.lost();
 
     // The session is alive, but allowing for clock drift it might have expired.
-    let closed = registry.gate.lock();
+    registry.block(&[Call::Register, Call::Renew]);
     clock.advance(ttl.mul_f64(0.995));
     assert_eq!(a.is_mine(&whole()), Mine::Unknown);
     assert_eq!(not_served_reason(&a), NotServed::InDoubt);
@@ -199,7 +153,7 @@ fn broker_is_ready_only_with_a_valid_lease() {
     assert_eq!(lost.wait(), Ok(Loss::InDoubt));
     let regained = served.regained();
     assert_eq!(regained.get(), None);
-    drop(closed);
+    registry.block(&[]);
     assert_eq!(regained.wait(), Ok(true));
     assert_eq!(ready.wait_for(LIMIT), Some(Ok(())));
     assert_eq!(a.route(&topic()), here);

@@ -1,84 +1,19 @@
 //! Registry calls that take longer than the timers that repeat them.
 
+use crate::gated_registry::{Call, GatedRegistry};
 use crate::setup::*;
 use deedbook::clock::ManualClock;
-use deedbook::ids::{Epoch, SessionToken};
-use deedbook::log::Members;
-use deedbook::registry::{Error, Registry};
-use deedbook::{BrokerId, Channel, Cluster};
-use parking_lot::{Condvar, Mutex};
+use deedbook::ids::SessionToken;
+use deedbook::registry::Registry;
+use deedbook::{Channel, Cluster};
 use std::sync::Arc;
 use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(10);
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Call {
-    Register,
-    Renew,
-    List,
-}
-
-/// Records calls, and blocks those of some kinds.
-#[derive(Debug)]
-struct Slow {
-    inner: Arc<dyn Registry>,
-    calls: Mutex<Vec<Call>>,
-    blocked: Mutex<Vec<Call>>,
-    changed: Condvar,
-}
-
-impl Slow {
-    fn block(&self, calls: &[Call]) {
-        *self.blocked.lock() = calls.to_vec();
-        self.changed.notify_all();
-    }
-
-    fn pass(&self, call: Call) -> &dyn Registry {
-        self.calls.lock().push(call);
-        self.changed
-            .wait_while(&mut self.blocked.lock(), |blocked| blocked.contains(&call));
-        &*self.inner
-    }
-}
-
-impl Registry for Slow {
-    fn ttl(&self) -> Duration {
-        self.inner.ttl()
-    }
-
-    fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error> {
-        self.pass(Call::Register).register(broker)
-    }
-
-    fn renew(&self, session: SessionToken) -> Result<(), Error> {
-        self.pass(Call::Renew).renew(session)
-    }
-
-    fn members(&self) -> Result<Members, Error> {
-        self.pass(Call::List).members()
-    }
-
-    fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error> {
-        self.inner.campaign(session)
-    }
-
-    fn drain(&self, session: SessionToken) -> Result<(), Error> {
-        self.inner.drain(session)
-    }
-
-    fn resign(&self, epoch: Epoch) -> Result<(), Error> {
-        self.inner.resign(epoch)
-    }
-
-    fn leave(&self, session: SessionToken) -> Result<(), Error> {
-        self.inner.leave(session)
-    }
-}
-
 struct Fixture {
     clock: Arc<ManualClock>,
-    registry: Arc<Slow>,
+    registry: Arc<GatedRegistry>,
     broker: Channel,
     first_session: SessionToken,
 }
@@ -87,12 +22,7 @@ impl Fixture {
     /// Starts a broker, and then blocks these calls.
     fn blocking(calls: &[Call]) -> Self {
         let (cluster, clock) = manual_cluster_with(TTL);
-        let registry = Arc::new(Slow {
-            inner: cluster.registry().clone(),
-            calls: Mutex::default(),
-            blocked: Mutex::default(),
-            changed: Condvar::new(),
-        });
+        let registry = GatedRegistry::new(cluster.registry().clone());
         let cluster = Cluster::on(cluster.log().clone(), registry.clone(), clock.clone());
         let broker = start(Channel::join(cluster, name("a")));
         wait_until_leader(&broker);
