@@ -3,7 +3,7 @@
 use deedbook::BrokerId;
 use deedbook::ids::{Epoch, SessionToken};
 use deedbook::log::Members;
-use deedbook::registry::{Error, Registry};
+use deedbook::registry::{Error, Registration, Registry};
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +55,16 @@ impl Registry for GatedRegistry {
 
     fn register(&self, broker: &BrokerId) -> Result<SessionToken, Error> {
         self.pass(Call::Register).register(broker)
+    }
+
+    // The default would not announce the broker's protocol version, so the cluster would stay at version 1.
+    fn register_with(
+        &self,
+        broker: &BrokerId,
+        registration: Registration,
+    ) -> Result<SessionToken, Error> {
+        self.pass(Call::Register)
+            .register_with(broker, registration)
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), Error> {

@@ -1,6 +1,7 @@
 //! The order that a command leaves while no broker runs, and the broker that comes back.
 
 use super::*;
+use crate::gated_registry::{Call, GatedRegistry};
 use deedbook::clock::Clock;
 
 const LEASE: Duration = Duration::from_secs(10);
@@ -36,8 +37,10 @@ fn see_red_leave(guest: &Channel, leave: impl FnOnce()) {
 /// A guest, and the only broker, which has lost its session while it opens the bundle.
 struct Opening {
     broker: Channel,
-    /// The broker's connection, through which it reads nothing, so that it does not join again.
+    /// Keeps the broker from reading the log until `rejoin`.
     broker_link: Arc<Mutex<Link>>,
+    /// Keeps the broker from beginning a new session until `rejoin`.
+    registry: Arc<GatedRegistry>,
     acquire: Hooks,
     guest: Channel,
     guest_link: Arc<Mutex<Link>>,
@@ -50,7 +53,9 @@ impl Opening {
         let (cluster, clock) = manual_cluster_with(LEASE);
         let acquire = Hooks::default();
         acquire.hold();
-        let (of_broker, broker_link) = linked(&cluster, &clock);
+        let registry = GatedRegistry::new(cluster.registry().clone());
+        let gated = Cluster::on(cluster.log().clone(), registry.clone(), clock.clone());
+        let (of_broker, broker_link) = linked(&gated, &clock);
         let handler = SlowAcquire(acquire.clone());
         // The broker neither confirms early nor gives up on the hook.
         let mut config = Config::default();
@@ -65,6 +70,7 @@ impl Opening {
         let (of_guest, guest_link) = linked(&cluster, &clock);
         let guest = start_guest(of_guest);
         broker_link.lock().stops_reading = true;
+        registry.block(&[Call::Register]);
         see_red_leave(&guest, || {
             let session = broker.status().session.unwrap();
             cluster.registry().leave(session).unwrap();
@@ -72,6 +78,7 @@ impl Opening {
         Self {
             broker,
             broker_link,
+            registry,
             acquire,
             guest,
             guest_link,
@@ -86,6 +93,7 @@ impl Opening {
 
     fn rejoin(&self) {
         self.broker_link.lock().stops_reading = false;
+        self.registry.block(&[]);
         self.advance_until(|| self.guest.members().session_of(&name("red")).is_some());
     }
 
@@ -106,6 +114,11 @@ fn order_is_obeyed_by_a_broker_that_was_opening_the_bundle() {
 
         scene.rejoin();
         scene.broker.refresh(order).wait().unwrap();
+        if suspends {
+            let due = scene.clock.now().after(LEASE);
+            scene.advance_until(|| scene.clock.now() >= due);
+            assert_eq!(scene.record(), assigned, "suspended while `acquire` runs");
+        }
         scene.acquire.finish();
         scene.advance_until(|| scene.record() != assigned);
         assert_eq!(scene.record().holder(), None);
