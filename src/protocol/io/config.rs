@@ -28,7 +28,7 @@ pub struct Config {
     /// Default: 100 ms.
     pub expiry_margin: Duration,
     /// An extra delay before a takeover, during which the leader waits for the dead broker to come
-    /// back. A bundle that is being moved, unloaded or suspended does not wait. Default: 0 s.
+    /// back. A bundle whose release or split had already begun does not wait. Default: 0 s.
     pub reclaim_grace: Duration,
     /// The interval of the leader's periodic cleanup. Default: 60 s.
     pub monitor_interval: Duration,
