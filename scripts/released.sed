@@ -21,3 +21,5 @@ s/contains("one thing that happens")/contains("exactly one action")/
 s/earns in 300 s/repays in 300 s/
 s/"the broker a twice"/"duplicate broker a"/
 s/the health check failed, so no heartbeats are sent:/the health check failed:/
+# Not a message: the peak memory that the kernel reports can fall, which made this subtraction overflow.
+s/peak_kib() - before;/peak_kib().saturating_sub(before);/

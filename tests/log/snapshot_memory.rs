@@ -92,7 +92,8 @@ fn write_and_read() {
     write_and_read_rows(10_000);
     let before = peak_kib();
     let bytes = write_and_read_rows(ROWS);
-    let grown = peak_kib() - before;
+    // The kernel records the peak approximately, so a later reading can be lower.
+    let grown = peak_kib().saturating_sub(before);
     println!("{bytes} bytes took {grown} KiB more than a hundredth of them");
     assert!(bytes > 16 << 20, "{bytes}");
     assert!(grown < MEMORY_KIB_MAX, "{grown} KiB");
