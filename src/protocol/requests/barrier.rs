@@ -7,7 +7,7 @@
 //!
 //! Most commands begin with a change, which is that entry, and which the log accepts only for the
 //! version that it names. A command that has no change to make appends an empty entry instead, its
-//! *barrier*. Commands that arrive together share one.
+//! *barrier*. Commands share a barrier that is still waiting to be sent.
 //!
 //! Two commands need none. An unconditional [`place`](super::placing) is like a lookup, and a broker
 //! that begins to drain itself knows what it holds.

@@ -75,6 +75,25 @@ fn duplicate_command_gets_the_same_answer() {
     assert_eq!(cluster.end().get() - end.get(), entries);
 }
 
+/// There are more duplicates than entries in flight, so the last ones share a barrier.
+#[test]
+fn many_duplicate_unloads_succeed_with_one_release() {
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
+    let fence = row(&cluster, &bundle).fence;
+    let end = cluster.end();
+    let tickets = [(); 64].map(|()| ask(&mut cluster, "b", &bundle, Action::Unload));
+    for ticket in tickets {
+        let answer = wait(&mut cluster, ticket);
+        assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
+    }
+    assert_eq!(row(&cluster, &bundle).record, Record::Free);
+    let entries = cluster.end().get() - end.get();
+    assert!(entries < 64, "{entries} entries");
+    let expected = ["a acquire", "a release"].map(|hook| (hook.to_owned(), fence));
+    assert_eq!(hooks(&cluster, &bundle), expected);
+}
+
 #[test]
 fn concurrent_transfer_and_unload_conflict() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
