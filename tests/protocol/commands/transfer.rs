@@ -69,6 +69,10 @@ fn duplicate_command_gets_the_same_answer() {
     let is_done =
         |answer: &Answer| matches!(answer, Answer::Done { fence: own, .. } if *own == fence);
     assert!(answers.iter().all(is_done), "{answers:?}");
+    if !PREPARES {
+        let is_equal = |answer: &Answer| *answer == answers[0];
+        assert!(answers.iter().all(is_equal), "{answers:?}");
+    }
     // Each duplicate adds a barrier. With offers, the broker that joined late also adds a probe and
     // its answer.
     let entries = if PREPARES { 8 } else { 5 };
@@ -87,6 +91,7 @@ fn many_duplicate_unloads_succeed_with_one_release() {
         let answer = wait(&mut cluster, ticket);
         assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
     }
+    assert_eq!(cluster.waiting_count(), 0);
     assert_eq!(row(&cluster, &bundle).record, Record::Free);
     let entries = cluster.end().get() - end.get();
     assert!(entries < 64, "{entries} entries");
