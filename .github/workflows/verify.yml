@@ -38,7 +38,10 @@ jobs:
           CARGO_INCREMENTAL: 0
       - if: github.event_name == 'schedule'
         run: >-
-          scripts/verify all-cases each-feature minimum-rust-tests counts slow shuttle etcd-faults released upgrade
+          scripts/verify all-cases each-feature minimum-rust-tests counts slow shuttle etcd-faults upgrade
           mutants platforms install no-ring prometheus load-balancer outage answers fuzz-long advisories
       - if: ${{ github.event_name == 'schedule' && !cancelled() }}
         run: scripts/new-seeds
+      # This step has its own result, because one of its tests always fails (CONTRIBUTING.md).
+      - if: ${{ github.event_name == 'schedule' && !cancelled() }}
+        run: scripts/verify released
