@@ -1,7 +1,7 @@
 //! An owned bundle moves to another broker, or is unloaded.
 
 use super::scene::*;
-use deedbook::protocol::{Action, Answer, Refused};
+use deedbook::protocol::{Action, Answer, ENTRIES_UNDER_WAY_MAX, Refused};
 use deedbook::state::{Record, State};
 
 #[test]
@@ -69,6 +69,7 @@ fn duplicate_command_gets_the_same_answer() {
     let is_done =
         |answer: &Answer| matches!(answer, Answer::Done { fence: own, .. } if *own == fence);
     assert!(answers.iter().all(is_done), "{answers:?}");
+    // With offers, the broker that joined late waits for its probe, and so names a later position.
     if !PREPARES {
         let is_equal = |answer: &Answer| *answer == answers[0];
         assert!(answers.iter().all(is_equal), "{answers:?}");
@@ -86,15 +87,18 @@ fn many_duplicate_unloads_succeed_with_one_release() {
     let bundle = bundle(0, 1);
     let fence = row(&cluster, &bundle).fence;
     let end = cluster.end();
-    let tickets = [(); 64].map(|()| ask(&mut cluster, "b", &bundle, Action::Unload));
+    let tickets =
+        [(); 2 * ENTRIES_UNDER_WAY_MAX].map(|()| ask(&mut cluster, "b", &bundle, Action::Unload));
     for ticket in tickets {
         let answer = wait(&mut cluster, ticket);
         assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
     }
     assert_eq!(cluster.waiting_count(), 0);
     assert_eq!(row(&cluster, &bundle).record, Record::Free);
+    // The entries that `b` can have in flight, one shared barrier, and the owner's `Free`.
+    let most = ENTRIES_UNDER_WAY_MAX as u64 + 2;
     let entries = cluster.end().get() - end.get();
-    assert!(entries < 64, "{entries} entries");
+    assert!(entries <= most, "{entries} entries");
     let expected = ["a acquire", "a release"].map(|hook| (hook.to_owned(), fence));
     assert_eq!(hooks(&cluster, &bundle), expected);
 }
